@@ -7,10 +7,10 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/config/restclient"
-	"github.com/pgregent/regent/internal/daemon/agent/wire"
-	"github.com/pgregent/regent/internal/daemon/api"
-	"github.com/pgregent/regent/internal/daemon/vitals"
+	"github.com/pgregent/regent/internal/agent/api"
+	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/wire"
+	"github.com/pgregent/regent/internal/client/restclient"
 )
 
 // The agent's packages import fsm, so only this outer test package can import them. It hands their code to the simulator.

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Each simulated world gets random faults, and then none. Two members must never accept writes at the same time. Within

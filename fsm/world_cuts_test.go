@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Every way to cut the links among two or three members and the store, at the default timings. A member of the embedded

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Every change of the primary, with a second trouble at each of its steps. A change is first played alone, to find its steps.

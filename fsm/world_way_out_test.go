@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Advice is the remedy that `regent list` prints first, if only this member answers. way_out_test.go sets it.

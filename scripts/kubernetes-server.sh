@@ -11,7 +11,7 @@
 # can't read root's home. Other users download to $XDG_CACHE_HOME/regent or ~/.cache/regent.
 set -euo pipefail
 
-readonly version=1.34.3 helm=4.2.0 # also in internal/lab/kube/programs.go
+readonly version=1.34.3 helm=4.2.0 # also in internal/sandbox/kube/programs.go
 
 say() { printf 'kubernetes-server: %s\n' "$*" >&2; }
 

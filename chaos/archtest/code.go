@@ -205,7 +205,7 @@ func driverParser(t *Tree) []Finding {
 	return t.each(t.code(), func(f *File, n ast.Node) string {
 		e, ok := n.(*ast.SelectorExpr)
 		if !ok || !strings.HasPrefix(f.Pkg, "internal/") && !strings.HasPrefix(f.Pkg, "pgmgr/internal/") ||
-			strings.HasPrefix(f.Pkg, "internal/lab/") || f.Pkg == "internal/base/pgclient" {
+			strings.HasPrefix(f.Pkg, "internal/sandbox") || f.Pkg == "internal/base/pgclient" {
 			return ""
 		}
 		if pkg, name, ok := f.callee(e); ok && strings.HasPrefix(pkg, "github.com/jackc/pgx/") && slices.Contains(parsers, name) {

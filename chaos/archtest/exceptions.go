@@ -4,7 +4,7 @@ package archtest
 func Exceptions() []Exception {
 	return []Exception{
 		{
-			Rule: "goroutine-owner", Path: "internal/daemon/vitals/probes.go",
+			Rule: "goroutine-owner", Path: "internal/agent/sensors/vitals/probes.go",
 			Reason: "nothing can interrupt a write to a volume that hangs, so nobody can wait for the probe",
 		},
 		{
@@ -16,7 +16,7 @@ func Exceptions() []Exception {
 			Reason: "nothing can interrupt a write to a volume that hangs, and callbacks must run meanwhile",
 		},
 		{
-			Rule: "sleep-in-test", Path: "internal/daemon/agent/heartbeat_test.go",
+			Rule: "sleep-in-test", Path: "internal/agent/heartbeat_test.go",
 			Reason: "the sleep is a distant member's latency on a real connection, and nothing is awaited by it",
 		},
 		{
@@ -32,7 +32,7 @@ func Exceptions() []Exception {
 			Reason: "a bridge's port names the bridge so in the netlink library",
 		},
 		{
-			Rule: "later", Path: "internal/ctl/configfile/draft.go",
+			Rule: "later", Path: "internal/cli/configfile/draft.go",
 			Reason: "the word stands in the configurations that it writes, as in Patroni's, for those who fill them in",
 		},
 	}

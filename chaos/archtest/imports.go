@@ -28,12 +28,12 @@ type arrow struct {
 var pure = []string{
 	"events", "fsm", "fsm/choice", "fsm/cutover", "fsm/quorum", "fsm/slots", "fsm/succession", "fsm/topology", "dcs", "dcs/embedded/kv",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover",
-	"dcs/kubernetes/internal/layout", "internal/health", "internal/base/pyjson", "internal/daemon/agent/wire",
+	"dcs/kubernetes/internal/layout", "internal/health", "internal/base/pyjson", "internal/agent/wire",
 }
 
-// testMachinery may import internal/lab: the test kits, and cmd/regent for its demo.
+// testMachinery may import internal/sandbox: the test kits, and cmd/regent for its demo.
 var testMachinery = []string{
-	"chaos/...", "internal/lab/...", "scripts/...", "cmd/regent-chaos/...", "cmd/regent",
+	"chaos/...", "internal/sandbox/...", "scripts/...", "cmd/regent-chaos/...", "cmd/regent",
 	"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest", "pgmgr/pgtest",
 }
 
@@ -91,7 +91,7 @@ func arrows() []arrow {
 		{
 			who: []string{"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest"},
 			may: []string{"std", "foreign", "events", "dcs/...", "internal/base/mono", "internal/base/routines", "internal/base/tlsconf",
-				"internal/lab/freeport", "internal/lab/procs"},
+				"internal/sandbox/freeport", "internal/sandbox/procs"},
 			reason: "the stores' test kits know what a store knows, and run servers",
 		},
 		{
@@ -122,11 +122,12 @@ func arrows() []arrow {
 		{
 			who: []string{"pgmgr/pgtest"},
 			may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
-				"internal/lab/freeport", "internal/lab/procs", "internal/lab/programs", "internal/lab/testset"},
+				"internal/sandbox/freeport", "internal/sandbox/procs", "internal/sandbox/programs", "internal/sandbox/testset"},
 			reason: "PostgreSQL's test kit knows what pgmgr knows, and runs the tests again as another user",
 		},
 		{
-			who: []string{"internal/base/child", "internal/lab/freeport", "internal/lab/procs"}, may: []string{"std", "golang.org/x/sys/..."},
+			who:    []string{"internal/base/child", "internal/sandbox/freeport", "internal/sandbox/procs"},
+			may:    []string{"std", "golang.org/x/sys/..."},
 			reason: "leaves that test kits and sandboxes share know none of them",
 		},
 		{
@@ -149,30 +150,31 @@ func arrows() []arrow {
 		{
 			who: []string{"cmd/regent/..."},
 			may: []string{
-				"std", "github.com/spf13/cobra", "internal/base/buildinfo", "internal/daemon", "internal/ctl/...",
-				"internal/lab/demo", "internal/lab/sandbox",
+				"std", "github.com/spf13/cobra", "internal/base/buildinfo", "internal/agent/daemon", "internal/cli/...",
+				"internal/sandbox/demo", "internal/sandbox",
 			},
-			reason: "cmd/regent is main and cobra commands; what a command does belongs in daemon or ctl",
+			reason: "cmd/regent is main and cobra commands; what a command does belongs in daemon or cli",
 		},
 		{
-			who: []string{"internal/daemon/..."}, linked: true, never: []string{"internal/ctl/..."},
-			reason: "the agent doesn't depend on the command line; what both need belongs below internal/config",
+			who: []string{"internal/agent/...", "internal/proxy/..."}, linked: true, never: []string{"internal/cli/..."},
+			reason: "the agent doesn't depend on the command line; what both need belongs below internal/client",
 		},
 		{
-			who: []string{"internal/ctl/..."}, linked: true, never: []string{"internal/daemon/..."},
-			reason: "the commands reach an agent through the DCS and the REST API only; what both need belongs below internal/config",
+			who:    []string{"internal/cli/...", "internal/provision/...", "internal/backup", "internal/dbimport", "internal/health/..."},
+			linked: true, never: []string{"internal/agent/...", "internal/proxy/..."},
+			reason: "the commands reach an agent through the DCS and the REST API only; what both need belongs below internal/client",
 		},
 		{
 			who: []string{"cmd/regent/..."}, linked: true, never: []string{"chaos/..."},
 			reason: "the agent's binary must not carry code that breaks things on purpose",
 		},
 		{
-			who: []string{"cmd/..."}, linked: true, never: []string{"pgmgr/pgtest", "dcs/dcstest", "internal/ctl/ctltest"},
+			who: []string{"cmd/..."}, linked: true, never: []string{"pgmgr/pgtest", "dcs/dcstest", "internal/cli/clitest"},
 			reason: "test kits stay out of what users run",
 		},
 		{
-			who: []string{"..."}, except: []string{"internal/daemon", "cmd/regent-chaos", "chaos/...", "internal/daemon/agent/..."},
-			never:  []string{"internal/daemon/agent/..."},
+			who: []string{"..."}, except: []string{"internal/agent/daemon", "cmd/regent-chaos", "chaos/...", "internal/agent"},
+			never:  []string{"internal/agent", "internal/agent/wire"},
 			reason: "only daemon and chaos assemble agents; whatever else needs the agent takes a small interface",
 		},
 		{
@@ -180,7 +182,7 @@ func arrows() []arrow {
 			reason: "chaos looks at the product from outside; nothing of the product leans on it",
 		},
 		{
-			who: []string{"..."}, except: testMachinery, never: []string{"internal/lab/..."},
+			who: []string{"..."}, except: testMachinery, never: []string{"internal/sandbox/..."},
 			reason: "of the product only the demo command uses test machinery; what the product needs belongs in internal/base",
 		},
 		{

@@ -42,7 +42,7 @@ func TestEachFileOfTheRunDirectoryHasAStatedEnd(t *testing.T) {
 
 // runDirFiles returns the names that the product passes after a run directory, or to its helpers, each with a source file.
 func runDirFiles(tree *Tree) map[string]string {
-	others := regexp.MustCompile(`^(chaos|internal/lab|pgmgr/pgtest)/|/restore/side_`) // a side copy has a directory of its own
+	others := regexp.MustCompile(`^(chaos|internal/sandbox|pgmgr/pgtest)/|/restore/side_`) // a side copy has a directory of its own
 	product := slices.DeleteFunc(tree.code(), func(f *File) bool { return others.MatchString(f.Path) })
 	values := map[[2]string]ast.Expr{}
 	for _, f := range product {

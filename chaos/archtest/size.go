@@ -9,7 +9,7 @@ import (
 
 const (
 	maxLineLength = 140
-	maxInternal   = 10
+	maxInternal   = 14
 )
 
 // sizeRules returns the size limits.

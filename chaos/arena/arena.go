@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/chaos/volume"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options describe an arena.

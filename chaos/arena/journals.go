@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Takeovers returns the early takeovers that a decision starts. Their times count from origin.

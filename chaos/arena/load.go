@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // MinRate is how many times a second the watcher must probe each member for a verdict to count.

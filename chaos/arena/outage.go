@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/explain/chronicle"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // JournaledOutage returns the longest outage that reaches into the time from one write to the next, as `regent incident` finds it in the

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // SickArchive measures a change of the primary in quorum mode, while each restore_command first sleeps for delay. The change is a

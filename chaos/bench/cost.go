@@ -16,7 +16,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // The names of the values of Cost. CPU times are in milliseconds a second, and memory is in MiB.

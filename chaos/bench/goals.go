@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // goal is one row of the table of goals.

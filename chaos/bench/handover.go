@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // handoverSteps are the parts of a planned change's outage, in order. Each ends with an event in some member's journal.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // headline is the README's table, after the sentence that says what it compares. Results without Patroni in quorum mode, which

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // rig runs the benchmarks that need a cluster of their own for each trial: a large database, a rewind, a sick archive. These run

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Size is what a database has more than a new one. Slots are logical, and Segments wait for an archive that fails.

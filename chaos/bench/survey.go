@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Survey measures the faults that no page has figures of. The store, Takeover and the profile choose them.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 func TestStaleReadsAreAResultOnlyWithTwoPrimariesOfPatroni(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // diskBytes holds the sizes of the small disks. A disk fits a cluster and a minute or two of writes. The agent's disks

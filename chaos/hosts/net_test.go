@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 func newNet(t *testing.T, names ...string) *Net {

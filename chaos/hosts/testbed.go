@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options of a testbed. Zero values mean the defaults.

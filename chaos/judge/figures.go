@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Figure is a quantity that is measured during a fault and can be given a limit.

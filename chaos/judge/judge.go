@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Evidence holds the observations of one fault, and the guarantees that apply to it.

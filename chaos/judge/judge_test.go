@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 func TestPlantedViolationsAreCaughtAndInnocenceIsNot(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 const (

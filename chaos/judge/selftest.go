@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Planted is evidence with a known verdict.

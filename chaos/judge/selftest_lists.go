@@ -3,7 +3,7 @@ package judge
 import (
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // plantedLists returns valid and invalid list histories around the failover of story.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Takeover records that the leader key was taken From a member At some time. That member may stay out of recovery Until

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // NeedsVolumes reports whether the script hangs a volume. That needs root, and excludes simulated hosts.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // In these tests one standby is far from all other hosts, the REST APIs have TLS, and the primary dies.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // writeAfterThaw limits how long a client that stayed connected writes to a thawed primary. A primary that was replaced

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // lacks returns why this lab cannot meet the need, or nil if it can.

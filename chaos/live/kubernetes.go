@@ -8,7 +8,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // onKubernetes is the need of a store on Kubernetes.

@@ -15,8 +15,8 @@ import (
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // labKey describes a kind of cluster. Only scripts with the same key can share a cluster.

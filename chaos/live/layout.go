@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Layout says how a cluster is spread over sites. Empty means that it has no sites.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // localWriter is a writer on a member's own host. A partition cuts it off together with the host, so it is the only

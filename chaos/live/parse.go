@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Parse reads a script. An error lists every line that is wrong, as name.txt:LINE: what.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 const header = "row 1\nwhere here\nscenario this\naction that\nasserts so\n"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // These are the shortest timings that Patroni accepts. In a comparison, Regent uses them too.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Regent and Patroni get the same rows on the same store, and no row that only Regent can run.

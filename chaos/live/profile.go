@@ -8,7 +8,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // profileTTL is the shortest lease on the production profile, whose own work keeps the cores busy for seconds.

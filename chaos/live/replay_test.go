@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // replayAll plays each chosen row as a subtest, by the rules of the tier. The rows must be on one store.

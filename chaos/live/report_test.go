@@ -6,7 +6,7 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 func TestTheFailureTableIsEnglishAndCountsNoWaitingOfTheScripts(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Kind is the keyword that begins a step.

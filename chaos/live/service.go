@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 func serviceVerbs() []Verb {

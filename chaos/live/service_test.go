@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 func TestTheServiceHasMovedWhenItNamesOnlyANewWritableMember(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/pgregent/regent/chaos/internal/ways"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Session plays scripts one after the other. It keeps its cluster for as long as the scripts fit it and none fails.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // StormOptions configure a storm, which is a series of random scripts. One such script is called a gust. The first

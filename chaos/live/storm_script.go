@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // stormFault is one fault of a storm. begin and end are steps of a script, separated by "; ". X stands for the target

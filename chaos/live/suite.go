@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options say which rows are replayed, and where.

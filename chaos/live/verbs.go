@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Verb is one form of step. Together the verbs define the scripts' language.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // figureVerbs returns the limits on what the judge measures over the whole script. Their position in the script does

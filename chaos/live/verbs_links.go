@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // linkVerbs returns the faults of single links, and the steps that prepare for them.

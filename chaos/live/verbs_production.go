@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pgregent/regent/chaos/volume"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // productionVerbs are faults that matter only on a large or busy database.

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/history"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // siteVerbs returns the faults of whole sites, and the conditions on where things run.

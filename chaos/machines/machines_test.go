@@ -3,7 +3,7 @@ package machines
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 func TestAMachineCannotChangeTheKernelsSettings(t *testing.T) {

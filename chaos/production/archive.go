@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // archive is a pgBackRest repository that all members share, with the two scripts that they call.

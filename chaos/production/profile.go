@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pgregent/regent/chaos/slowdisk"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Table names the caller's acknowledged rows, in the database postgres. Key is a bigint column

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // server is a PostgreSQL outside of the cluster: the subscriber, or a restored backup. It listens

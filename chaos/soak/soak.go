@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options say how long to go on. The first limit that is reached ends the soak; at least one must be set.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/chaos/volume"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // stopWithin is how long an agent may take to exit after SIGTERM.

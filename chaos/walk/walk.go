@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/production"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options say what is played, and where.

@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

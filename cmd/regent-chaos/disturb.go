@@ -14,7 +14,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/chaos/volume"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 type disturbFlags struct {

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // reportFile is the report's name in the sandbox's base.

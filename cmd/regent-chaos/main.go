@@ -19,8 +19,8 @@ import (
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/base/buildinfo"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // linkedVersion is set by the linker, or empty.

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/bench"
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // resultsFile has the published figures, from the root of a checkout.

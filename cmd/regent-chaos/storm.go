@@ -16,7 +16,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 type stormFlags struct {

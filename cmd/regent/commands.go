@@ -6,10 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/ctl/configfile"
-	"github.com/pgregent/regent/internal/ctl/rolling"
-	"github.com/pgregent/regent/internal/ctl/session"
-	"github.com/pgregent/regent/internal/daemon"
+	"github.com/pgregent/regent/internal/agent/daemon"
+	"github.com/pgregent/regent/internal/cli/configfile"
+	"github.com/pgregent/regent/internal/cli/rolling"
+	"github.com/pgregent/regent/internal/cli/session"
 )
 
 func agentCommand(app *session.App, name string) *cobra.Command {

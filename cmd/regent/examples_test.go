@@ -7,8 +7,8 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/ctl"
-	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/cli"
+	"github.com/pgregent/regent/internal/cli/session"
 )
 
 func TestExamplesAreCallsThatTheirCommandsTake(t *testing.T) {
@@ -29,7 +29,7 @@ func TestExamplesAreCallsThatTheirCommandsTake(t *testing.T) {
 			t.Fatalf("%s: %v", call, err)
 		}
 		app := session.New(env)
-		root := ctl.Root(app)
+		root := cli.Root(app)
 		root.AddCommand(commands(app, "regent")...)
 		cmd, rest, err := root.Traverse(words)
 		if err == nil {

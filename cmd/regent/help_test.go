@@ -28,6 +28,6 @@ func TestHelpGroupsTheCommandsByTaskExceptAsPatronictl(t *testing.T) {
 		t.Errorf("each command must be listed once, under its task:\n%s", grouped)
 	}
 	if others := byTask[slices.Index(byTask, "pgbouncer")+1:]; !slices.Equal(others, []string{"completion", "version"}) {
-		t.Errorf("give a new command a task in internal/ctl/help.go; these have none: %v", others)
+		t.Errorf("give a new command a task in internal/cli/help.go; these have none: %v", others)
 	}
 }

@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/pgregent/regent/internal/agent/daemon"
 	"github.com/pgregent/regent/internal/base/buildinfo"
-	"github.com/pgregent/regent/internal/ctl"
-	"github.com/pgregent/regent/internal/ctl/session"
-	"github.com/pgregent/regent/internal/daemon"
+	"github.com/pgregent/regent/internal/cli"
+	"github.com/pgregent/regent/internal/cli/session"
 )
 
 // linkedVersion is set by the linker, or empty.
@@ -35,9 +35,9 @@ func run(ctx context.Context, env session.Env, name string, args []string) int {
 		env.Program = name
 	}
 	app := session.New(env)
-	root := ctl.Root(app)
+	root := cli.Root(app)
 	root.AddCommand(commands(app, name)...)
-	return ctl.Execute(ctx, app, root, withCommand(name, args))
+	return cli.Execute(ctx, app, root, withCommand(name, args))
 }
 
 // withCommand adds the command that the binary's name implies.

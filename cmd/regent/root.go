@@ -5,8 +5,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/ctl"
-	"github.com/pgregent/regent/internal/ctl/session"
+	"github.com/pgregent/regent/internal/cli"
+	"github.com/pgregent/regent/internal/cli/session"
 )
 
 //go:generate go run . docs cli -o ../../docs/reference/cli.md
@@ -18,4 +18,4 @@ func commands(app *session.App, name string) []*cobra.Command {
 	return []*cobra.Command{agentCommand(app, name), witnessCommand(), pgbouncerCommand(), routerCommand(), upgradeCommand(app), demoCommand()}
 }
 
-func environment() session.Env { return ctl.ProcessEnv(version, os.Stdin, os.Stdout, os.Stderr) }
+func environment() session.Env { return cli.ProcessEnv(version, os.Stdin, os.Stdout, os.Stderr) }

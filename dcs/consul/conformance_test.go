@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // doubled requests twice the ttl, so that the suite gets the ttl that it asks for. The store registers only half

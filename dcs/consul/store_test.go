@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // based returns a separate base path for a test on a shared server.

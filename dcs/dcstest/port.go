@@ -1,6 +1,6 @@
 package dcstest
 
-import "github.com/pgregent/regent/internal/lab/freeport"
+import "github.com/pgregent/regent/internal/sandbox/freeport"
 
 // FreePort returns a port of 127.0.0.1 for a test's server, reserved as long as this process runs. It is below the
 // kernel's range for outgoing connections, so none of those takes it before the server has started.

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 func TestALeaderIsKilledAndTheStoreGoesOn(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // sited is a cluster in virtual time with one node for each of the given sites. Those in "witness" publish no member key.

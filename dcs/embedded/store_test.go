@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // storeBounds are what the store guarantees with its default timings, with a margin for a host that is busy with other

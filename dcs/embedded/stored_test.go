@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
 )
 
 // openStored opens the raft directory that a node of a former release has left, at its address.

@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
 )
 
 // All of these share one API server, because it starts slowly. The clients have the rights that Crunchy's operator grants.

@@ -17,8 +17,8 @@ import (
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/lab/kube"
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // The model is a primary p with its standbys, in every state that writes, streaming and the leader's steps can reach.

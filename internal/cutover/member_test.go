@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/explain/replay"
-	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
 	"github.com/pgregent/regent/pgmgr"
 )
 

@@ -102,7 +102,7 @@ func textsOfTheProduct(t *testing.T) (texts []string) {
 		}
 		return "x"
 	}
-	for _, dir := range []string{".", "../config/restclient", "../ctl/doctor", "../ctl/patronictl", "../daemon/api", "../../fsm/succession",
+	for _, dir := range []string{".", "../client/restclient", "doctor", "../cli/patronictl", "../agent/api", "../../fsm/succession",
 		"../../pgmgr/internal/readiness"} {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || path == "plan_advice.go" {

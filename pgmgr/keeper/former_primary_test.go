@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/formerprimary"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // diskName is the mount point of the small disk in the run's directory, diskBytes its size: a

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/child"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 func TestAProcessThatCannotBeReadIsNotGone(t *testing.T) {

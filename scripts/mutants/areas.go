@@ -27,7 +27,7 @@ func fencing() target {
 
 // roles is the steps by which the agent carries out a promotion, a demotion, and a change of the upstream.
 func roles() target {
-	const agent = "internal/daemon/agent"
+	const agent = "internal/agent"
 	parts := map[string][]string{
 		agent + "/execute_postgres.go": {"grantOf", "stillGranted", "promote", "startPrimary", "follow"},
 		agent + "/execute_stop.go":     {"stop"},
@@ -65,7 +65,7 @@ func archiving() target {
 
 // archivePeers is what the agent tells that code about the cluster, and when it calls it.
 func archivePeers() target {
-	const agent = "internal/daemon/agent"
+	const agent = "internal/agent"
 	return target{
 		name: "archive-peers", effects: true, packages: []string{agent}, files: in(agent, "archive.go"), testFiles: in(agent, "archive*_test.go"),
 		except: []string{"watchArchive", "awaitSurvey", "differs", "due", "archiveQueued", "slowRetries", "hurryStandby"},

@@ -44,7 +44,7 @@ const unused = "^TestAnyStoryIsHandled$"
 var deciding = []string{
 	"fsm/quorum", "fsm/succession", "fsm/slots", "fsm/cutover", "fsm/choice",
 	"fsm/internal/migration", "fsm/internal/failsafe", "fsm/internal/lease", "fsm/internal/takeover", "fsm",
-	"internal/daemon/agent/wire",
+	"internal/agent/wire",
 }
 
 // describing are the files of those packages that only describe decisions.

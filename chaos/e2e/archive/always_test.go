@@ -3,8 +3,8 @@ package archive
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // All members archive into one directory, with a command that refuses a second copy of a file. That must not block any

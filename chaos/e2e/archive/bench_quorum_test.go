@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 var patroni4 = flag.String("patroni4", "", "the program of Patroni 4 or later, to measure it in quorum mode too")

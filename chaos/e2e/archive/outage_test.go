@@ -16,9 +16,9 @@ import (
 
 	"github.com/pgregent/regent/chaos/internal/s3server"
 	"github.com/pgregent/regent/dcs/dcstest"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/slowdisk"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

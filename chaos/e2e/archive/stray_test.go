@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // A standby that is promoted by hand may archive its history file before it is fenced.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/internal/lab/kube"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox/kube"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 const defaultTTL = 30 * time.Second

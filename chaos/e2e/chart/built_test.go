@@ -15,7 +15,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

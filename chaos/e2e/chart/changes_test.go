@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 const (

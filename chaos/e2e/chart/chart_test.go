@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/internal/lab/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube"
 )
 
 const (

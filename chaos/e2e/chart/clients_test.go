@@ -11,8 +11,8 @@ import (
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // release is the installed chart, with a writer that goes through the primary's Service and a watcher for each pod.

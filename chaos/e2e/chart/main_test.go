@@ -20,11 +20,11 @@ import (
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 	"github.com/pgregent/regent/chaos/internal/s3server"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
-	"github.com/pgregent/regent/internal/lab/kube"
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/kube"
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
 )
 
 const (

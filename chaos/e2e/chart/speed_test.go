@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // These benchmarks fail if they miss their goal.

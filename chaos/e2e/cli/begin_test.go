@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // bootstrap.dcs may turn maintenance mode on. As with Patroni, the cluster is created, and its replicas are cloned when

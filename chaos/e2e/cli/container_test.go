@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

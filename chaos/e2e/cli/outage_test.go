@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // The store loses its quorum, the primary stops, and its host is lost. When the store is back, the dead leader's key

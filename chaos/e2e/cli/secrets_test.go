@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/daemon/api"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/agent/api"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

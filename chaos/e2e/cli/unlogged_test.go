@@ -3,7 +3,7 @@ package cli
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // These are rows of the manual's table.

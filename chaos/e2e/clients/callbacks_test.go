@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // teller is the callback for all events. It records when it begins and ends, and behaves as the file "mood" in the

@@ -8,8 +8,8 @@ import (
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -3,9 +3,9 @@ package cutover
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/kube/kubetest"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 func TestTheAdviceOfAnAgentThatWaitsForAHungRewindWorks(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // story is a test of one mixed cluster, in steps called acts. Each act becomes a line of the table that `make test-all`

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // moment is a state of a cluster of two, n1 and n2, in which its keys are compared.

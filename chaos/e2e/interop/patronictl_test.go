@@ -13,8 +13,8 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 // Patroni 3 treats quorum mode as off. In a cluster with such a member, Regent refuses to turn quorum mode on. If

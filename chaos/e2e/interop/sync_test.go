@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/history"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // syncStory is a test of a mixed cluster in synchronous mode. n1 and n2 run different agents, and take turns as primary

@@ -3,8 +3,8 @@ package interop
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // An exception in docs/guarantees.md: when Patroni alone is killed, its PostgreSQL goes on taking writes beside its successor.

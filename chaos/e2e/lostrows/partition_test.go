@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Replication is asynchronous in the demo, so its first act may lose the last rows. A loss in another act is in its exit code.

@@ -3,7 +3,7 @@ package manual
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // withAlteredArchive is a cluster whose latest backup has an archive_command in postgresql.auto.conf. It is held at a restore point, at

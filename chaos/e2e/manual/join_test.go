@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/internal/s3server"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 const planThree = "regent init shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 --clients 10.0.0.0/24 "

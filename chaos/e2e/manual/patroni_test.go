@@ -3,7 +3,7 @@ package manual
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // patronis sets up a member of Debian's Patroni on Debian's etcd, as its users have it.

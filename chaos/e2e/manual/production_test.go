@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // productionParts are the places that only TestFromBareHostsToProduction follows.

@@ -17,10 +17,10 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/daemon/api"
-	"github.com/pgregent/regent/internal/daemon/metrics"
-	"github.com/pgregent/regent/internal/daemon/router"
+	"github.com/pgregent/regent/internal/agent/api"
+	"github.com/pgregent/regent/internal/agent/metrics"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/proxy/router"
 )
 
 //go:generate env REGENT_GENERATE=1 go test -count 1 -run ^TestReference .
@@ -93,7 +93,7 @@ func writeFields(b *strings.Builder, head string, fields []field) {
 // fieldsAreDescribed looks at the answers that the API's own tests have recorded.
 func fieldsAreDescribed(t *testing.T, recorded string, fields []field) {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join("../../../internal/daemon/api/testdata", recorded))
+	text, err := os.ReadFile(filepath.Join("../../../internal/agent/api/testdata", recorded))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func schema(fields []field) object {
 }
 
 func TestReferenceOfMetrics(t *testing.T) {
-	patronis, err := os.ReadFile("../../../internal/daemon/api/testdata/metrics.txt")
+	patronis, err := os.ReadFile("../../../internal/agent/api/testdata/metrics.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

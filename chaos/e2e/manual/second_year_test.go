@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 const secondYearParts = "hosts#if-the-directory-is-lost hosts#replace-the-certificate-authority"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // adminsSSH is the reader's own configuration. pg2 refuses root, and pg3 is behind a jump host. That is admin's own sshd,

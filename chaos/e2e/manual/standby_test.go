@@ -3,7 +3,7 @@ package manual
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // The cluster from `regent init` follows only a server with TLS. While the other has none, neither swap may begin.

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // talkers are the directories whose code talks to PostgreSQL or reads what it writes.
-var talkers = []string{"pgmgr", "cmd/regent-keeper", "internal/ctl/doctor", "internal/ctl/configfile", "internal/health"}
+var talkers = []string{"pgmgr", "cmd/regent-keeper", "internal/cli/configfile", "internal/health"}
 
 // gap stands for a part of a string that is known only at run time.
 const gap = "\x01"

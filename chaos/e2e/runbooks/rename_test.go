@@ -3,7 +3,7 @@ package runbooks
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 func (c *cluster) rename(n *sandbox.Node) {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

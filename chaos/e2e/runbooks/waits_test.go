@@ -11,7 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

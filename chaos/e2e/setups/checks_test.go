@@ -15,8 +15,8 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 const (

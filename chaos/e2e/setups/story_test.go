@@ -12,9 +12,9 @@ import (
 
 	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // story is the state of one play.

@@ -32,7 +32,7 @@ func TestWhatWasReleasedIsStillThere(t *testing.T) {
 	today.commands(read(t, "docs/reference/cli.md"))
 	today.settings(read(t, "docs/reference/configuration.md"))
 	today.routes(t)
-	today.answers(read(t, "internal/daemon/api/testdata/*.txt"))
+	today.answers(read(t, "internal/agent/api/testdata/*.txt"))
 	today.source(t)
 	if *snapshot != "" {
 		write(t, "surface.txt", slices.Sorted(maps.Keys(today)))
@@ -55,8 +55,8 @@ func TestARemovalIsNoticed(t *testing.T) {
 		{facts.commands, "docs/reference/cli.md", "-e, --extended", "    --extended", "flag regent list -e"},
 		{facts.settings, "docs/reference/configuration.md", "| `loop_wait`", "| `pace`", "setting dynamic loop_wait"},
 		{facts.settings, "docs/reference/configuration.md", "PATRONI_SCOPE", "REGENT_SCOPE", "variable PATRONI_SCOPE scope"},
-		{facts.answers, "internal/daemon/api/testdata/*.txt", `"xlog"`, `"wal"`, "field GET /patroni .xlog.location float64"},
-		{facts.answers, "internal/daemon/api/testdata/*.txt", "patroni_primary gauge", "patroni_primary counter", "metric patroni_primary gauge"},
+		{facts.answers, "internal/agent/api/testdata/*.txt", `"xlog"`, `"wal"`, "field GET /patroni .xlog.location float64"},
+		{facts.answers, "internal/agent/api/testdata/*.txt", "patroni_primary gauge", "patroni_primary counter", "metric patroni_primary gauge"},
 	} {
 		text, before, after := read(t, c.file), facts{}, facts{}
 		c.collect(before, text)
@@ -192,10 +192,10 @@ func (f facts) fields(route, path string, value any) {
 // API's other documents, of the commands' output and of events. A JSON name may move between types, so it counts wherever it is found.
 func (f facts) source(t *testing.T) {
 	t.Helper()
-	for _, m := range regexp.MustCompile(`"(regent_\w+)"`).FindAllStringSubmatch(read(t, "internal/daemon/metrics/*.go"), -1) {
+	for _, m := range regexp.MustCompile(`"(regent_\w+)"`).FindAllStringSubmatch(read(t, "internal/agent/metrics/*.go"), -1) {
 		f.add("metric", m[1])
 	}
-	places := []string{"internal/daemon/api/*.go", "internal/ctl/*.go", "internal/ctl/*/*.go", "events/*.go", "events/journal/*.go"}
+	places := []string{"internal/agent/api/*.go", "internal/cli/*.go", "internal/cli/*/*.go", "events/*.go", "events/journal/*.go"}
 	if *snapshot == "" {
 		places = append(places, "internal/*/*.go", "internal/*/*/*.go")
 	}

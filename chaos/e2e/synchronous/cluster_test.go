@@ -21,12 +21,12 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/config/stores"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/workload"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

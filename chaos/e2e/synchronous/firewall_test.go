@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // The primary's firewall rejects incoming connections. The primary still receives the others' heartbeats over its

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // The sync key separates names by commas, so it can't hold this member's.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/production"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

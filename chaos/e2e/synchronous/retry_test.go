@@ -3,8 +3,8 @@ package synchronous
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // A crash interrupts a commit's wait for the standby, and its row is visible after the restart. The client's retry then

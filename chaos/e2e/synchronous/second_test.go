@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // withRecovery gives all members a restore_command that needs 0.2 s to find nothing, so that a new stream takes its time.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 var picture = flag.Bool("picture", false, "print the picture of the web page, for `make picture`")

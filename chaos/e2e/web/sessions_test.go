@@ -17,10 +17,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/prometheus/procfs"
 
-	"github.com/pgregent/regent/internal/activity"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/health/activity"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // session logs in, and sends the statements without waiting for their end.

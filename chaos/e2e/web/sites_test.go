@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/lab/sandbox"
-	"github.com/pgregent/regent/internal/lab/testcluster"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 func TestEverySurfaceKnowsTheSites(t *testing.T) {

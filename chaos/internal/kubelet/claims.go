@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/lab/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube"
 )
 
 // SizedClass is the storage class whose volumes have the size that their claim asks for, and grow with it. They are in memory.

@@ -13,7 +13,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/lab/kube"
+	"github.com/pgregent/regent/internal/sandbox/kube"
 )
 
 // environment resolves a container's variables.

@@ -28,8 +28,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/kube"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/kube"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // Node is the name of the only node.

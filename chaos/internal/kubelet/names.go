@@ -6,7 +6,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 type endpointSlice struct {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // probe runs the container's probes until ctx ends.

@@ -8,7 +8,7 @@ import (
 	"reflect"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 type object = map[string]any

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // file is a file of a volume that the kubelet writes.

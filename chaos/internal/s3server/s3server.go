@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/machines"
-	"github.com/pgregent/regent/internal/lab/freeport"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/freeport"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // Every server has this bucket and this login. Clients must use path-style URLs.

@@ -15,8 +15,8 @@ import (
 	"syscall"
 
 	"github.com/pgregent/regent/chaos/hosts"
-	"github.com/pgregent/regent/internal/lab/procs"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // Application is the proxies and clients on the application's host. It is not safe for concurrent use.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Rates returns how many transactions a second `pgbench -S` makes through each way. The ways take turns, there and back, so that

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/ctl/setup/authority"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
-	"github.com/pgregent/regent/internal/ctl/setup/spec"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/provision/authority"
+	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // installedURIs are the connection strings of an application's host.

@@ -12,9 +12,9 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/pgregent/regent/internal/ctl/setup/bundle"
-	"github.com/pgregent/regent/internal/ctl/setup/render"
-	"github.com/pgregent/regent/internal/lab/sandbox"
+	"github.com/pgregent/regent/internal/provision/bundle"
+	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
 const (

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs/dcstest"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // Find returns the path of a Consul server. It prefers CONSUL_BIN, then one next to this binary (see package

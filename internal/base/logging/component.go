@@ -10,8 +10,8 @@ import (
 // components maps packages to logger names. The names are those of the corresponding parts of Patroni.
 func components() [][2]string {
 	return [][2]string{
-		{"internal/daemon/agent.", "patroni.ha"},
-		{"internal/daemon/api.", "patroni.api"},
+		{"internal/agent.", "patroni.ha"},
+		{"internal/agent/api.", "patroni.api"},
 		{"pgmgr.", "patroni.postgresql"},
 		{"pgmgr/internal/", "patroni.postgresql"},
 		{"dcs/embedded.", "patroni.dcs.raft"},

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
 )
 
 // Every fact of a former release's journal is read, and an agent goes on with it.

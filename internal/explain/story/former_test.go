@@ -10,8 +10,8 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
-	"github.com/pgregent/regent/internal/lab/recorded"
-	"github.com/pgregent/regent/internal/lab/testset"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 // Today's rules would not always have decided as that release did. The leader's agent was killed once.

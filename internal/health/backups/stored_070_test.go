@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
 )
 
 // The record has verifications, damaged pages, and the period that can be restored.

@@ -4,7 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/pgregent/regent/internal/lab/recorded"
+	"github.com/pgregent/regent/internal/sandbox/recorded"
 )
 
 func TestTheFilesOfA7e6c35OpenWhole(t *testing.T) { filesOpenWhole(t, recorded.JoinedMember(t)) }

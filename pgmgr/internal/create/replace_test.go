@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/lab/fakepg"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/fakepg"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"

@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/cmd/regent-keeper/internal/proc"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
-	"github.com/pgregent/regent/internal/lab/procs"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/pgmgr/keeper"
 )
 

@@ -1,0 +1,25 @@
+package cli
+
+import (
+	"errors"
+
+	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/internal/health/planned"
+)
+
+// withAdviceForPlan rewrites an error that advises editing a file which `regent join` has written. It keeps the exit code.
+func withAdviceForPlan(a *session.App, err error) error {
+	if err == nil || errors.As(err, new(*session.UsageError)) || health.AdviceForPlan("", err.Error()) == err.Error() {
+		return err
+	}
+	c, errLoad := a.Load()
+	if errLoad != nil {
+		return err
+	}
+	fitted := &session.ExitError{Code: session.CodeError, Err: errors.New(planned.Advice(c, err.Error()))}
+	if exit, is := errors.AsType[*session.ExitError](err); is {
+		fitted.Code = exit.Code
+	}
+	return fitted
+}

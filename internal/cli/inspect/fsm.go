@@ -1,0 +1,66 @@
+package inspect
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/cli/session"
+)
+
+func fsmGroup(a *session.App) *cobra.Command {
+	cmd := session.Group(&cobra.Command{
+		Use:   "fsm COMMAND",
+		Short: "Show the agent's state machine",
+		Long:  "Show the phases of the agent's state machine, and the transitions between them.",
+	})
+	format := "mermaid"
+	graph := &cobra.Command{
+		Use:   "graph [OPTIONS]",
+		Short: "Draw the phases and transitions",
+		Args:  session.NoArgs,
+		RunE: a.Run(func(context.Context, []string) error {
+			drawing := fsm.Mermaid()
+			if format == "dot" {
+				drawing = fsm.Dot()
+			}
+			a.Println(strings.TrimRight(drawing, "\n"))
+			return nil
+		}),
+	}
+	graph.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"mermaid", "dot"}), "format", "f", "drawing language: mermaid or dot")
+	tableFormat := "pretty"
+	list := &cobra.Command{
+		Use:   "table [OPTIONS]",
+		Short: "Print the transition table, with the reason for each transition",
+		Args:  session.NoArgs,
+		RunE: a.Run(func(context.Context, []string) error {
+			if tableFormat == "markdown" {
+				a.Printf("%s", fsm.Markdown())
+				return nil
+			}
+			a.Printf("%s", edges(fsm.Table()))
+			return nil
+		}),
+	}
+	list.Flags().VarP(session.NewChoice(&tableFormat, "FORMAT", []string{"pretty", "markdown"}), "format", "f",
+		"output format: pretty or markdown")
+	cmd.AddCommand(graph, list)
+	return cmd
+}
+
+// edges prints one row for each phase that an edge leaves.
+func edges(all []fsm.Edge) session.Table {
+	t := session.Table{Header: []string{"From", "Trigger", "To", "Why"}, Right: make([]bool, 4)}
+	for _, p := range fsm.Phases() {
+		for _, e := range all {
+			if slices.Contains(e.From, p) {
+				t.Rows = append(t.Rows, []string{string(p), string(e.Trigger), string(e.To), e.Why})
+			}
+		}
+	}
+	return t
+}

@@ -1,0 +1,113 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"net"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/cli/session"
+)
+
+func endLeaseCommand(a *session.App) *cobra.Command {
+	var leader string
+	var force bool
+	cmd := &cobra.Command{
+		Use:   "end-lease [OPTIONS] [CLUSTER_NAME]",
+		Short: "Release the leader lock of a dead leader before its ttl is over",
+		Long: "End the lease of a leader whose host is off, so that a standby takes over now instead of after the ttl.\n\n" +
+			"Make sure that the leader is really dead. If it is only cut off from the network, it keeps accepting writes\n" +
+			"until its lease would have ended. There are then two primaries, and its writes are lost. The command is\n" +
+			"refused while the leader's agent or PostgreSQL can be reached.",
+		Args: session.AtMostOneArg,
+		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+			return endLease(ctx, s, c, leader, force)
+		}),
+	}
+	f := cmd.Flags()
+	f.StringVar(&leader, "leader", "", "the dead leader's `NAME`")
+	f.BoolVar(&force, "force", false, "do not ask for confirmation; needs --leader")
+	a.TargetFlags(cmd)
+	return cmd
+}
+
+func endLease(ctx context.Context, s *session.Session, c session.Cluster, name string, force bool) error {
+	holder := c.Leader
+	switch {
+	case !holder.Locked():
+		return session.Fail("This cluster has no leader, and no lease is in the way")
+	case name == "" && force:
+		return session.Fail("Name the dead leader with --leader")
+	case name != "" && events.NodeName(name) != holder.Name:
+		return session.Fail("Member %s is not the leader of cluster %s", name, s.Name)
+	case holder.Lease == "":
+		return session.Fail("The leader key of %s has no lease", holder.Name)
+	}
+	if err := mustBeUnreachable(ctx, s, c); err != nil {
+		return err
+	}
+	if !force {
+		sure, err := s.App.Confirm(ctx,
+			"Is the host of "+string(holder.Name)+" off, and will it stay so? If it is only cut off, there will be two primaries")
+		if err != nil || !sure {
+			return err
+		}
+		if err := mustBeUnreachable(ctx, s, c); err != nil { // the prompt may have been open for long
+			return err
+		}
+	}
+	within, cancel := context.WithTimeout(ctx, session.ViewTimeout)
+	defer cancel()
+	revoked := s.Store.Revoke(within, holder.Lease)
+	c, err := s.View(ctx)
+	if err != nil {
+		return errors.Join(revoked, err)
+	}
+	if c.Leader.Lease == holder.Lease {
+		return session.Fail("The lease could not be ended: %v", revoked)
+	}
+	s.App.Printf("The lease of %s has ended\n", holder.Name)
+	return nil
+}
+
+// mustBeUnreachable refuses if the leader's agent or PostgreSQL can be reached. Being unreachable doesn't prove that
+// they are dead.
+func mustBeUnreachable(ctx context.Context, s *session.Session, c session.Cluster) error {
+	m, _ := c.Find(c.Leader.Name)
+	what, err := reachable(ctx, s, m)
+	if what != "" {
+		return session.Fail("The %s of %s can be reached, so it isn't dead. Use switchover, or stop it first", what, m.Name)
+	}
+	return err
+}
+
+// reachable names a part of the member that takes connections; empty: none does.
+func reachable(ctx context.Context, s *session.Session, m session.Member) (string, error) {
+	targets := map[string]string{}
+	if at, ok := m.Upstream(); ok {
+		targets["PostgreSQL"] = net.JoinHostPort(at.Host, strconv.Itoa(at.Port))
+	}
+	if u, err := url.Parse(m.APIURL); err == nil && u.Host != "" {
+		targets["agent"] = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))
+	}
+	for _, what := range slices.Sorted(maps.Keys(targets)) {
+		within, cancel := context.WithTimeout(ctx, 2*time.Second)
+		err := s.App.Env.Connect(within, targets[what])
+		cancel()
+		if ctx.Err() != nil {
+			return "", ctx.Err()
+		}
+		if err == nil {
+			return what, nil
+		}
+	}
+	return "", nil
+}
