@@ -8,7 +8,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent/api"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/agent/wire"
 	"github.com/pgregent/regent/internal/client/restclient"
 )
@@ -26,9 +26,9 @@ func init() {
 
 // ask is GET /patroni without HTTP: the peer's agent writes the body, and the asker's reads it.
 func ask(peer *fsm.State, probe *events.PostgresState, now events.Instant, wall time.Time, ttl time.Duration) (events.Peer, string, error) {
-	var seen *vitals.Query
+	var seen *sensors.Query
 	if probe != nil {
-		seen = &vitals.Query{Began: now, Ended: now, State: *probe}
+		seen = &sensors.Query{Began: now, Ended: now, State: *probe}
 	}
 	body := api.Status(peer, now, seen, api.Surroundings{Name: peer.Self, Scope: peer.Scope, Version: peer.Version, Wall: wall})
 	status, err := restclient.ParseStatus(body)

@@ -4,7 +4,7 @@ package archtest
 func Exceptions() []Exception {
 	return []Exception{
 		{
-			Rule: "goroutine-owner", Path: "internal/agent/sensors/vitals/probes.go",
+			Rule: "goroutine-owner", Path: "internal/agent/sensors/vitals_probes.go",
 			Reason: "nothing can interrupt a write to a volume that hangs, so nobody can wait for the probe",
 		},
 		{

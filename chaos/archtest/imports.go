@@ -91,7 +91,7 @@ func arrows() []arrow {
 		{
 			who: []string{"dcs/dcstest", "dcs/etcd3/etcdtest", "dcs/consul/consultest"},
 			may: []string{"std", "foreign", "events", "dcs/...", "internal/base/mono", "internal/base/routines", "internal/base/tlsconf",
-				"internal/sandbox/freeport", "internal/sandbox/procs"},
+				"internal/sandbox/procs"},
 			reason: "the stores' test kits know what a store knows, and run servers",
 		},
 		{
@@ -122,11 +122,11 @@ func arrows() []arrow {
 		{
 			who: []string{"pgmgr/pgtest"},
 			may: []string{"std", "foreign", "events", "internal/base/mono", "pgmgr/...", "internal/base/child",
-				"internal/sandbox/freeport", "internal/sandbox/procs", "internal/sandbox/programs", "internal/sandbox/testset"},
+				"internal/sandbox/procs", "internal/sandbox/testset"},
 			reason: "PostgreSQL's test kit knows what pgmgr knows, and runs the tests again as another user",
 		},
 		{
-			who:    []string{"internal/base/child", "internal/sandbox/freeport", "internal/sandbox/procs"},
+			who:    []string{"internal/base/child", "internal/sandbox/procs"},
 			may:    []string{"std", "golang.org/x/sys/..."},
 			reason: "leaves that test kits and sandboxes share know none of them",
 		},

@@ -15,7 +15,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
@@ -103,7 +103,7 @@ type Agent struct {
 	lane    *lane
 	journal recorder
 	observe *observer
-	vitals  *vitals.Sensor
+	vitals  *sensors.Vitals
 	health  *storeHealth
 	work    sync.WaitGroup // running executors
 
@@ -178,7 +178,9 @@ func New(o Options) *Agent {
 	}
 	a.lane = newLane()
 	a.observe = a.newObserver()
-	a.vitals = vitals.New(vitals.Options{Server: o.Postgres, Snapshot: a.Snapshot, Now: mono.Now, Tell: a.tellStall, Observe: a.observe.kick})
+	a.vitals = sensors.NewVitals(sensors.VitalsOptions{
+		Server: o.Postgres, Snapshot: a.Snapshot, Now: mono.Now, Tell: a.tellStall, Observe: a.observe.kick,
+	})
 	a.health = &storeHealth{mail: a.mail, log: o.Log}
 	a.journal.j, a.journal.boot, a.journal.log = o.Journal, mono.BootID(), o.Log
 	o.Snapshots.state = &a.state

@@ -2,11 +2,11 @@ package agent
 
 import (
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 )
 
 // Vitals is the sensor that says whether PostgreSQL works. The REST API shares it.
-func (a *Agent) Vitals() *vitals.Sensor { return a.vitals }
+func (a *Agent) Vitals() *sensors.Vitals { return a.vitals }
 
 // tellStall logs a new verdict of that sensor, and passes it to the state machine.
 func (a *Agent) tellStall(ev events.StallChanged) {

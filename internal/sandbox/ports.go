@@ -3,7 +3,7 @@ package sandbox
 import (
 	"errors"
 
-	"github.com/pgregent/regent/internal/sandbox/freeport"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // Ports lie above the kernel's usual range for outgoing connections and are none that
@@ -15,12 +15,12 @@ const (
 
 // ports are the TCP ports of one sandbox.
 type ports struct {
-	held []freeport.Port
+	held []procs.Port
 }
 
 // take reserves one more port on which nothing listens.
 func (p *ports) take() (int, error) {
-	port, err := freeport.Take(lowestPort, highestPort)
+	port, err := procs.TakePort(lowestPort, highestPort)
 	if err != nil {
 		return 0, err
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/sandbox/procs"
-	"github.com/pgregent/regent/internal/sandbox/programs"
 )
 
 // baseEnv passes the base directory to the second run. Its presence marks that run.
@@ -87,7 +86,7 @@ const keepMark = "keep"
 //
 // If the supervisor is killed, the second run gets SIGTERM. It must then Close its clusters and call Leave as usual.
 func Enter(o BaseOptions) (*Base, int, error) {
-	pgBin, err := programs.Find()
+	pgBin, err := procs.FindPostgres()
 	if err != nil {
 		return nil, 1, err
 	}

@@ -12,9 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/sandbox/freeport"
 	"github.com/pgregent/regent/internal/sandbox/procs"
-	"github.com/pgregent/regent/internal/sandbox/programs"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
@@ -77,9 +75,9 @@ func Binary(t testing.TB, name string) string {
 func BinDir(t testing.TB) string {
 	t.Helper()
 	long(t)
-	dir, err := programs.Find()
+	dir, err := procs.FindPostgres()
 	if err != nil {
-		if os.Getenv(programs.Chosen) != "" {
+		if os.Getenv(procs.ChosenPostgres) != "" {
 			t.Fatal(err)
 		}
 		Need(t, err.Error())
@@ -204,7 +202,7 @@ func SocketDir(t testing.TB) string {
 func FreePort(t testing.TB) int {
 	t.Helper()
 	long(t)
-	port, err := freeport.Take(11000, 31999)
+	port, err := procs.TakePort(11000, 31999)
 	if err != nil {
 		t.Fatal(err)
 	}

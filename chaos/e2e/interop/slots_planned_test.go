@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/health/slots"
+	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
@@ -186,10 +186,10 @@ func TestASubscriptionSurvivesChangesOfItsSlot(t *testing.T) {
 	inSub("SELECT count(*) = 2 FROM pg_prepared_xacts")
 
 	out, err := w.Regent(w.ctx, leader, "slots", "-f", "json")
-	var shown slots.Overview
+	var shown health.SlotOverview
 	w.must(err)
 	w.must(json.Unmarshal([]byte(out), &shown))
-	if !slices.ContainsFunc(shown.Slots, func(s slots.Slot) bool {
+	if !slices.ContainsFunc(shown.Slots, func(s health.Slot) bool {
 		return s.Name == "orders" && strings.HasPrefix(s.Consumer, "orders ") && s.Retained != nil && len(s.Successors) == 2
 	}) {
 		t.Errorf("the subscription isn't shown: %s", out)

@@ -114,7 +114,7 @@ func TestExplainedMessagesExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	var source strings.Builder
-	for _, pattern := range []string{"cmd/regent*", "internal/*", "internal/*/*", "internal/agent/sensors/*", "fsm", "fsm/*", "fsm/internal/*",
+	for _, pattern := range []string{"cmd/regent*", "internal/*", "internal/*/*", "fsm", "fsm/*", "fsm/internal/*",
 		"pgmgr", "pgmgr/*", "pgmgr/internal/*", "cmd/regent-keeper/internal/*", "dcs", "dcs/*", "dcs/embedded/*", "events/*"} {
 		files, err := filepath.Glob(filepath.Join("../../..", pattern, "*.go"))
 		if err != nil {

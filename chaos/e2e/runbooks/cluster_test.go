@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/freeport"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -231,7 +231,7 @@ func (c *cluster) appendTo(path, text string) {
 
 func (c *cluster) freePort() int {
 	c.T.Helper()
-	port, err := freeport.Take(20000, 29999)
+	port, err := procs.TakePort(20000, 29999)
 	c.Must(err)
 	c.T.Cleanup(func() { _ = port.Release() })
 	return port.Number

@@ -21,7 +21,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/machines"
-	"github.com/pgregent/regent/internal/sandbox/freeport"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
@@ -60,7 +59,7 @@ func StartAt(t testing.TB, address string, launch func(*exec.Cmd) error) *Server
 	s := &Server{Host: address}
 	var ports [8]int
 	for i := range ports {
-		port, err := freeport.Take(11000, 31999)
+		port, err := procs.TakePort(11000, 31999)
 		must(t, err)
 		t.Cleanup(func() { _ = port.Release() }) // the end of the process releases it too
 		ports[i] = port.Number

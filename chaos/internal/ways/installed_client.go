@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/authority"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -22,7 +21,7 @@ type installedURIs struct{ Router, Pool, MultiHost string }
 func installClient(c *sandbox.Cluster, dir string) (uris installedURIs, err error) {
 	b, err := bundleOf(c, c.Nodes()[0], spec.Clients)
 	if err == nil {
-		b.Files[render.PoolCert], b.Files[render.PoolKey], err = authority.ForLoopback("the pool", time.Now())
+		b.Files[render.PoolCert], b.Files[render.PoolKey], err = spec.ForLoopback("the pool", time.Now())
 	}
 	if err != nil {
 		return uris, fmt.Errorf("prepare the application's bundle: %w", err)

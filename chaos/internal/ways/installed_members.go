@@ -12,8 +12,8 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -75,15 +75,15 @@ func regent(ctx context.Context, n *sandbox.Node, bin string, args ...string) er
 func planOf(c *sandbox.Cluster) string { return filepath.Join(c.Dir(), "plan") }
 
 // bundleOf returns a host's bundle, with the ports and certificates of n.
-func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b bundle.Bundle, err error) {
+func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b spec.Bundle, err error) {
 	text, err := os.ReadFile(filepath.Join(planOf(c), host+".tar"))
 	if err == nil {
-		b, err = bundle.Read(text)
+		b, err = spec.ReadBundle(text)
 	}
 	b.Secrets.Superuser = c.Password()
 	b.Cluster.Ports.Postgres, b.Cluster.Ports.REST, _ = n.Ports()
 	authority, own := n.Certificates()
-	for name, file := range map[string]string{bundle.CA: authority, bundle.Cert: own, bundle.Key: own} {
+	for name, file := range map[string]string{spec.CAFile: authority, spec.CertFile: own, spec.KeyFile: own} {
 		if err == nil {
 			b.Files[name], err = os.ReadFile(file)
 		}
@@ -91,7 +91,7 @@ func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b bundle.Bundle
 	return b, err
 }
 
-func install(n *sandbox.Node, b bundle.Bundle, set sandbox.Options) error {
+func install(n *sandbox.Node, b spec.Bundle, set sandbox.Options) error {
 	root := filepath.Dir(n.ConfigFile())
 	me, err := user.Current()
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
@@ -25,7 +25,7 @@ type condition struct {
 	// recalled is the snapshot that the condition was derived from. It is nil if the request has made a probe of its own.
 	// taken is an earlier request's probe, if that was used as well.
 	recalled *fsm.State
-	taken    *vitals.Query
+	taken    *sensors.Query
 	// live is set if PostgreSQL answered. Its answer is in state.
 	live bool
 	// stale is set if the state machine's last observation of PostgreSQL is overdue, or predates the last operation.
@@ -140,7 +140,7 @@ func (s *Server) patientTimeout() time.Duration {
 }
 
 // probe returns a new observation of PostgreSQL, or nil if there is none in time.
-func (s *Server) probe(ctx context.Context, timeout time.Duration) *vitals.Query {
+func (s *Server) probe(ctx context.Context, timeout time.Duration) *sensors.Query {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	seen := s.opt.Vitals.Fresh(ctx)
@@ -153,7 +153,7 @@ func (s *Server) probe(ctx context.Context, timeout time.Duration) *vitals.Query
 
 // takeIfCurrent uses this request's probe, unless it predates an operation or a crash that the state machine knows
 // about. seen may be nil.
-func (c *condition) takeIfCurrent(seen *vitals.Query) {
+func (c *condition) takeIfCurrent(seen *sensors.Query) {
 	if seen == nil || seen.Began < c.state.Postgres.After {
 		c.unknownIfRunning()
 		return
@@ -162,7 +162,7 @@ func (c *condition) takeIfCurrent(seen *vitals.Query) {
 }
 
 // takeIfNewer uses a probe that was made for an earlier request, unless the state machine knows something newer. seen may be nil.
-func (c *condition) takeIfNewer(seen *vitals.Query) {
+func (c *condition) takeIfNewer(seen *sensors.Query) {
 	if p := &c.state.Postgres; seen != nil && seen.Ended > p.At && seen.Began >= p.After {
 		c.take(seen)
 		c.taken, p.At = seen, seen.Ended
@@ -170,7 +170,7 @@ func (c *condition) takeIfNewer(seen *vitals.Query) {
 }
 
 // take replaces the state machine's observation of PostgreSQL by a probe's.
-func (c *condition) take(seen *vitals.Query) {
+func (c *condition) take(seen *sensors.Query) {
 	before := c.state.Postgres
 	c.state.Postgres.Known, c.state.Postgres.State = true, seen.State
 	if !seen.State.Ready && seen.State.Running && c.word == "running" && before.State.PID == seen.State.PID {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 )
 
 // documentMaxAge is how old the times in a health check's body may be. The status code is computed for each request.
@@ -23,7 +23,7 @@ type document struct {
 // documentKey is equal for two conditions that have the same body.
 type documentKey struct {
 	snapshot     *fsm.State
-	taken        *vitals.Query
+	taken        *sensors.Query
 	moment       events.Instant
 	leads, stale bool
 }

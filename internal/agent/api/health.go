@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -125,7 +125,7 @@ func (c *condition) measuresLag(r *request) bool {
 // oldForLag reports whether the replica's position is too old to decide that a lag check has passed, or that it has failed.
 func (c *condition) oldForLag(passed bool) bool {
 	age := c.now.Sub(c.state.Postgres.At)
-	return age >= vitals.AnswerMaxAge || !passed && age >= lagRecheck
+	return age >= sensors.AnswerMaxAge || !passed && age >= lagRecheck
 }
 
 // passes decides a check.
@@ -195,11 +195,11 @@ func (c *condition) longClosed() bool {
 	p := s.Postgres.State
 	switch s.Phase {
 	case fsm.Promoting, fsm.Reviving, fsm.Restarting:
-		return (!p.Ready || p.InRecovery) && c.now.Sub(s.Since) >= vitals.HangsAfter
+		return (!p.Ready || p.InRecovery) && c.now.Sub(s.Since) >= sensors.HangsAfter
 	case fsm.Joining, fsm.Cloning, fsm.Starting, fsm.Following, fsm.Rejoining: // it has the leader key, and can't make use of it
 		return c.role != "primary" || !p.Running
 	default:
-		return p.Advancing && c.now.Sub(s.Postgres.Silent) >= vitals.HangsAfter
+		return p.Advancing && c.now.Sub(s.Postgres.Silent) >= sensors.HangsAfter
 	}
 }
 

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/client/restclient"
 )
@@ -168,15 +168,15 @@ func TestHealthChecksFollowPostgresWithoutBurdeningIt(t *testing.T) {
 				w.t.Errorf("%d looks in two seconds", w.agent.observed)
 			}
 			w.agent.observe = func(context.Context) (events.PostgresState, error) {
-				time.Sleep(vitals.HangsAfter - 1)
+				time.Sleep(sensors.HangsAfter - 1)
 				return s.Postgres.State, nil
 			}
-			time.Sleep(vitals.AnswerMaxAge)
-			ask(200, vitals.HangsAfter-1)
+			time.Sleep(sensors.AnswerMaxAge)
+			ask(200, sensors.HangsAfter-1)
 
 			release := w.agent.hang()
-			time.Sleep(vitals.AnswerMaxAge)
-			ask(503, vitals.HangsAfter)
+			time.Sleep(sensors.AnswerMaxAge)
+			ask(503, sensors.HangsAfter)
 			ask(503, 0)
 			release()
 			synctest.Wait()
@@ -239,7 +239,7 @@ func TestAnUnknownLagFailsOnlyTheChecksThatAskForIt(t *testing.T) {
 		time.Sleep(time.Second) // of the bubble's clock
 		for path, want := range map[string]int{"/replica": 200, "/health?lag=1MB": 200, "/replica?lag=1MB": 503, "/readiness?lag=1MB": 503} {
 			asked := time.Now()
-			if out := w.do(w.t.Context(), "GET", path, ""); out.code != want || time.Since(asked) > vitals.HangsAfter {
+			if out := w.do(w.t.Context(), "GET", path, ""); out.code != want || time.Since(asked) > sensors.HangsAfter {
 				w.t.Errorf("%s: %d after %s", path, out.code, time.Since(asked))
 			}
 		}
@@ -367,7 +367,7 @@ func TestAPrimaryThatServesOthersPassesItsHealthCheck(t *testing.T) {
 		w.agent.serves = true
 		defer w.agent.hang()()
 		for range 10 {
-			time.Sleep(vitals.AnswerMaxAge) // of the bubble's clock
+			time.Sleep(sensors.AnswerMaxAge) // of the bubble's clock
 			if out := w.do(w.t.Context(), "GET", "/primary", ""); out.code != 200 {
 				w.t.Fatalf("status %d after %s", out.code, time.Since(began))
 			}

@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent/metrics"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
@@ -48,7 +48,7 @@ type Options struct {
 	Compat string
 	Agent  Agent
 	// Vitals says whether PostgreSQL works, and observes it for requests. Run ends its queries when it returns.
-	Vitals *vitals.Sensor
+	Vitals *sensors.Vitals
 	// Ask passes an operator's request to the state machine and waits for the answer. An error means that the request was
 	// not accepted, or that the answer is unknown.
 	Ask func(ctx context.Context, id string, ev events.Event) (ok bool, text string, err error)

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"github.com/pgregent/regent/internal/health/slots"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // slots answers GET /slots.
@@ -13,5 +13,5 @@ func (s *Server) slots(ctx context.Context, _ *request) *reply {
 	if !c.live {
 		return inText(http.StatusServiceUnavailable, "PostgreSQL does not answer")
 	}
-	return s.encoded(slots.Of(&c.state))
+	return s.encoded(health.SlotsOf(&c.state))
 }

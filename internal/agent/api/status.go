@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/scrub"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/config"
@@ -55,7 +55,7 @@ func (s *Server) surroundings() Surroundings {
 
 // Status returns the body of GET /patroni. seen is the probe of PostgreSQL that was made for the request, or nil if it took
 // too long. Status is pure, and the members of the simulator in package fsm answer each other with it.
-func Status(state *fsm.State, now events.Instant, seen *vitals.Query, around Surroundings) []byte {
+func Status(state *fsm.State, now events.Instant, seen *sensors.Query, around Surroundings) []byte {
 	var c condition
 	c.fill(state, now, cmp.Or(around.modes, new(modes)))
 	c.takeIfCurrent(seen)

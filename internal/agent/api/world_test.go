@@ -19,7 +19,7 @@ import (
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -33,14 +33,14 @@ func nowWall() time.Time { return time.Date(2026, 11, 22, 23, 0, 0, 0, time.UTC)
 
 // fakeAgent is an agent whose state and PostgreSQL the test decides.
 type fakeAgent struct {
-	mu            sync.Mutex
-	state         fsm.State
-	changed       chan struct{}
-	server        events.PostgresState // what a probe returns
-	observe       func(context.Context) (events.PostgresState, error)
-	observed      int
-	serves        bool // others, whatever a probe finds
-	vitals.Server      // for the periodic probes, which don't run
+	mu             sync.Mutex
+	state          fsm.State
+	changed        chan struct{}
+	server         events.PostgresState // what a probe returns
+	observe        func(context.Context) (events.PostgresState, error)
+	observed       int
+	serves         bool // others, whatever a probe finds
+	sensors.Server      // for the periodic probes, which don't run
 }
 
 func newFakeAgent() *fakeAgent {
@@ -165,8 +165,10 @@ func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: 200, Body: io.NopCloser(strings.NewReader(body)), Request: r}, nil
 }
 
-func (w *world) vitals() *vitals.Sensor {
-	return vitals.New(vitals.Options{Server: w.agent, Snapshot: w.agent.Snapshot, Now: func() events.Instant { return w.server.mono() }})
+func (w *world) vitals() *sensors.Vitals {
+	return sensors.NewVitals(sensors.VitalsOptions{
+		Server: w.agent, Snapshot: w.agent.Snapshot, Now: func() events.Instant { return w.server.mono() },
+	})
 }
 
 // build makes the server without running it.

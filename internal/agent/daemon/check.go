@@ -14,7 +14,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/agent"
-	"github.com/pgregent/regent/internal/agent/daemon/systemd"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
@@ -76,7 +75,7 @@ func (d *daemon) checkServer(ctx context.Context) error {
 	for _, doubt := range doubts {
 		d.log.Warn("a login could not be verified", "err", doubt)
 	}
-	if unit := systemd.DebianUnitOf(pg.DataDir); unit != "" {
+	if unit := debianUnitOf(pg.DataDir); unit != "" {
 		wrong = append(wrong, fmt.Errorf("PostgreSQL runs in Debian's unit %[1]s, which would stop it when the agent restarts it. "+
 			"Run `systemctl mask %[1]s`; PostgreSQL keeps running", unit))
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/agent"
-	"github.com/pgregent/regent/internal/agent/daemon/container"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
@@ -18,7 +17,7 @@ const rolesTimeout = 30 * time.Second
 // declare applies regent.container.dynamic. If the store has just failed to answer, the start does not wait for it again.
 func (d *daemon) declare(ctx context.Context, storeAnswers bool) {
 	if values := d.local.Regent.Container.Dynamic; values != "" {
-		d.declared = &container.Declaration{Values: []byte(values), Store: d.store, Log: d.log}
+		d.declared = &mountedDeclaration{Values: []byte(values), Store: d.store, Log: d.log}
 		if storeAnswers {
 			d.declared.Try(ctx)
 		}
@@ -38,7 +37,7 @@ func (d *daemon) followContainer(ctx context.Context, parts *sync.WaitGroup, a *
 		parts.Go(func() { d.declared.Finish(ctx) })
 	}
 	if dir != "" {
-		passwords := container.Passwords{Dir: dir, Log: d.log, Reload: reload, SetRoles: d.setRoles, InUse: d.usesPasswords}
+		passwords := mountedPasswords{Dir: dir, Log: d.log, Reload: reload, SetRoles: d.setRoles, InUse: d.usesPasswords}
 		passwords.Term = func() (uint64, bool) {
 			s := a.Snapshot()
 			return s.Term(), s.Serves(mono.Now()) && !s.Postgres.State.Data.Standby

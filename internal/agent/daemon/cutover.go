@@ -17,8 +17,7 @@ import (
 	decide "github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/agent"
 	"github.com/pgregent/regent/internal/agent/api"
-	"github.com/pgregent/regent/internal/agent/daemon/systemd"
-	"github.com/pgregent/regent/internal/agent/sensors/vitals"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/cutover"
@@ -150,7 +149,7 @@ func (d *daemon) runSuspended(ctx context.Context, signals <-chan os.Signal) res
 // handleSignalsWhileSuspended sends keepalives to the service manager and handles signals, until one asks for a
 // shutdown.
 func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan os.Signal) {
-	notifier, _ := systemd.New() // run logs this error
+	notifier, _ := newNotifier() // run logs this error
 	for {
 		_ = notifier.Send("READY=1", "WATCHDOG=1", "STATUS="+errSuspended.Error())
 		select {
@@ -178,7 +177,7 @@ func (d *daemon) serveSuspendedAPI(ctx context.Context) {
 		Agent: suspendedAgent{d}, Store: d.store, Peers: d.peers.Client, Settings: d.local.REST, Log: d.log,
 		Journal: d.journal, Book: chronicle.Open(d.journal.Dir()), Progress: d.cutover.Progress, Closed: d.closedToClients,
 		Secrets: d.logs.Secrets(),
-		Vitals:  vitals.New(vitals.Options{Server: noServer{d.pg}, Snapshot: suspendedAgent{d}.Snapshot, Now: mono.Now}),
+		Vitals:  sensors.NewVitals(sensors.VitalsOptions{Server: noServer{d.pg}, Snapshot: suspendedAgent{d}.Snapshot, Now: mono.Now}),
 	})
 	if err == nil {
 		err = server.Run(ctx)

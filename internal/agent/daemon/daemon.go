@@ -19,11 +19,8 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/agent"
 	"github.com/pgregent/regent/internal/agent/api"
-	"github.com/pgregent/regent/internal/agent/daemon/container"
-	"github.com/pgregent/regent/internal/agent/daemon/systemd"
 	"github.com/pgregent/regent/internal/agent/metrics"
-	"github.com/pgregent/regent/internal/agent/sensors/catalog"
-	"github.com/pgregent/regent/internal/agent/sensors/readiness"
+	"github.com/pgregent/regent/internal/agent/sensors"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/stores"
@@ -81,21 +78,21 @@ type daemon struct {
 	keeper  *agent.Keeper
 	pg      *pgmgr.Manager
 	server  *api.Server
-	service *systemd.Service
+	service *systemdService
 	peers   *peers
 	hub     *pooler.Hub
 	pools   sidecars
-	ready   *readiness.Checker
-	servers *readiness.StoreChecker
+	ready   *sensors.Readiness
+	servers *sensors.StoreChecker
 	backups *backups.Tracker
-	catalog catalog.Sensor
-	certs   readiness.Certificates
-	disks   readiness.Disks
+	catalog sensors.Catalog
+	certs   sensors.Certificates
+	disks   sensors.Disks
 	plan    planned.Active
 	changes health.PlannedWatch
 
-	mounted  *container.Certificate // nil without regent.container.tls_dir
-	declared *container.Declaration // nil without regent.container.dynamic
+	mounted  *mountedCertificate // nil without regent.container.tls_dir
+	declared *mountedDeclaration // nil without regent.container.dynamic
 
 	newcomer atomic.Bool // this member did not exist before this start
 }
@@ -179,7 +176,7 @@ func (d *daemon) assemble(ctx context.Context) error {
 		return err
 	}
 	if in := c.Regent.Container; in.TLSDir != "" {
-		d.mounted = &container.Certificate{Dir: in.TLSDir, Copy: in.TLSCopy, Log: d.log}
+		d.mounted = &mountedCertificate{Dir: in.TLSDir, Copy: in.TLSCopy, Log: d.log}
 		d.mounted.Prepare()
 	}
 	d.certs.Loading(c)()
@@ -315,11 +312,11 @@ func (d *daemon) credentials() (username, password string) {
 
 // run runs the parts until the agent ends, in the order of the table in docs/dev/ARCHITECTURE.md.
 func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agent, error) {
-	notifier, err := systemd.New()
+	notifier, err := newNotifier()
 	if err != nil {
 		d.log.Warn("cannot send the agent's status to the service manager", "err", err)
 	}
-	d.service = systemd.NewService(notifier, d.log)
+	d.service = newSystemdService(notifier, d.log)
 	meter, book := metrics.New(d.version, d.journal), chronicle.Open(d.journal.Dir())
 	twin := &twinCheck{
 		name: d.local.Name, scope: d.local.Scope, mine: d.local.REST.URL(), store: d.store, peers: d.peers.Client,
@@ -344,7 +341,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		return a, nil
 	}
 	d.declare(ctx, twin.done)
-	d.ready, d.servers = readiness.New(d.pg, a.Snapshot, d.log), readiness.NewStoreChecker(d.store, a.Snapshot)
+	d.ready, d.servers = sensors.NewReadiness(d.pg, a.Snapshot, d.log), sensors.NewStoreChecker(d.store, a.Snapshot)
 	d.disks.Volumes = d.pg.Volumes
 	d.certs.Served, d.certs.Witnesses = d.pg.ServedTLS, func() []health.StoreVoter { return d.witnesses(a.Snapshot()) }
 	server, err := d.listen(a, meter, book)

@@ -6,7 +6,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/agent/daemon/systemd"
 	"github.com/pgregent/regent/internal/agent/metrics"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/health"
@@ -16,7 +15,7 @@ import (
 type listeners struct {
 	meter   *metrics.Meter
 	book    *chronicle.Book
-	service *systemd.Service
+	service *systemdService
 	changes *health.PlannedWatch
 	refusal func() chronicle.BlockKind
 }

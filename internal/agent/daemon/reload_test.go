@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/agent/api"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/sandbox/freeport"
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // running returns the parts of a daemon that a reload touches, and its log.
@@ -43,7 +43,7 @@ func running(t *testing.T) (d *daemon, a *agent.Agent, log *bytes.Buffer) {
 // reloadable is a member's file whose REST API can listen.
 func reloadable(t *testing.T) string {
 	t.Helper()
-	port, err := freeport.Take(11000, 32000)
+	port, err := procs.TakePort(11000, 32000)
 	if err != nil {
 		t.Fatal(err)
 	}

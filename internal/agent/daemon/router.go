@@ -11,7 +11,6 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pgregent/regent/internal/agent/daemon/systemd"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/proxy/router"
 )
@@ -72,7 +71,7 @@ func RunRouter(ctx context.Context, path, version string) error {
 	var running sync.WaitGroup
 	defer running.Wait()
 	running.Go(func() { r.Run(ctx) })
-	notifier, err := systemd.New()
+	notifier, err := newNotifier()
 	if err == nil {
 		err = notifier.Send("READY=1")
 	}

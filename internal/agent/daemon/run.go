@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/agent"
-	"github.com/pgregent/regent/internal/agent/daemon/container"
 	"github.com/pgregent/regent/internal/base/logging"
 )
 
@@ -73,7 +72,7 @@ func RunAgent(ctx context.Context, path, version string) (err error) {
 		}
 		d.version = version
 		if own := d.local.Regent; own.Container.EchoPostgresLog && stopEcho == nil {
-			stopEcho = container.Echo(filepath.Join(own.RunDir, "postgresql.log"), os.Stderr)
+			stopEcho = logEcho(filepath.Join(own.RunDir, "postgresql.log"), os.Stderr)
 		}
 		if r = (result{err: d.assemble(ctx)}); r.err == nil {
 			r = d.serve(ctx, signals)

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/health/slots"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // Meter holds one agent's counters. It is safe for concurrent use and never blocks for
@@ -84,7 +84,7 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 		"How much longer this member may lead without another renewal of its lease, 0 if it doesn't lead.", Seconds(left))
 	m.writeJournal(p, s)
 	writeArchive(p, s.Postgres.State.Archive, time.Now())
-	writeSlots(p, slots.Of(s))
+	writeSlots(p, health.SlotsOf(s))
 	pg := s.Postgres.State
 	p.Add(Gauge, "regent_apply_delay_seconds", "recovery_min_apply_delay of a delayed replica, 0 otherwise.", Seconds(pg.ApplyDelay))
 	p.Add(Gauge, "regent_replay_delayed", "Value is 1 if replay waits for that delay to pass, 0 otherwise.", Flag(pg.ReplayDelayed))

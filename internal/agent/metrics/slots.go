@@ -3,13 +3,13 @@ package metrics
 import (
 	"slices"
 
-	"github.com/pgregent/regent/internal/health/slots"
+	"github.com/pgregent/regent/internal/health"
 )
 
 // writeSlots writes the metrics about this member's replication slots, and about consumers that have missed changes.
-func writeSlots(p *Page, o slots.Overview) {
-	each := func(name, help string, value func(slots.Slot) *uint64) {
-		known := slices.DeleteFunc(slices.Clone(o.Slots), func(s slots.Slot) bool { return value(s) == nil })
+func writeSlots(p *Page, o health.SlotOverview) {
+	each := func(name, help string, value func(health.Slot) *uint64) {
+		known := slices.DeleteFunc(slices.Clone(o.Slots), func(s health.Slot) bool { return value(s) == nil })
 		if len(known) > 0 {
 			p.Family(Gauge, name, help)
 		}
@@ -17,11 +17,11 @@ func writeSlots(p *Page, o slots.Overview) {
 			p.Sample(name, Whole(*value(slot)), Label{"slot", slot.Name}, Label{"type", slot.Type})
 		}
 	}
-	each("regent_slot_lag_bytes", "WAL that the consumer of a slot has not confirmed.", func(s slots.Slot) *uint64 { return s.Lag })
-	each("regent_slot_retained_bytes", "WAL that a slot keeps on this member.", func(s slots.Slot) *uint64 { return s.Retained })
+	each("regent_slot_lag_bytes", "WAL that the consumer of a slot has not confirmed.", func(s health.Slot) *uint64 { return s.Lag })
+	each("regent_slot_retained_bytes", "WAL that a slot keeps on this member.", func(s health.Slot) *uint64 { return s.Retained })
 	var risked uint64
 	for _, slot := range o.Slots {
-		if slices.ContainsFunc(slot.Successors, slots.Successor.Loses) {
+		if slices.ContainsFunc(slot.Successors, health.SlotSuccessor.Loses) {
 			risked++
 		}
 	}

@@ -19,7 +19,6 @@ import (
 	"github.com/jackc/pgservicefile"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/base/kerberos"
 	"github.com/pgregent/regent/internal/base/tlsconf"
 )
 
@@ -27,7 +26,7 @@ import (
 // but not those that are empty.
 type Params map[string]string
 
-var offerKerberos = sync.OnceFunc(func() { pgconn.RegisterGSSProvider(kerberos.Provider()) })
+var offerKerberos = sync.OnceFunc(func() { pgconn.RegisterGSSProvider(kerberosProvider()) })
 
 // Config returns pgconn's configuration. The server's certificate may also be for one of the host's aliases.
 func (p Params) Config(aliases ...string) (*pgconn.Config, error) {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/cli/sqlrun"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -28,11 +27,11 @@ SELECT pg_walfile_name(pg_switch_wal()) WHERE NOT pg_is_in_recovery() AND curren
 func archiveNow(ctx context.Context, a *session.App, cluster string, wait bool) error {
 	early, cancel := context.WithTimeout(ctx, primaryWithin)
 	defer cancel()
-	var conn *sqlrun.Conn
+	var conn *session.SQLConn
 	err := a.With(early, cluster, func(s *session.Session) error {
 		c, err := s.View(early)
 		if leader, ok := c.Find(c.Leader.Name); err == nil && ok {
-			conn, err = sqlrun.Open(early, s.SuperuserLogin(leader, cmp.Or(s.Config.Postgres.Database, "postgres")), func(string) {})
+			conn, err = session.OpenSQL(early, s.SuperuserLogin(leader, cmp.Or(s.Config.Postgres.Database, "postgres")), func(string) {})
 			return err
 		}
 		return cmp.Or(err, errors.New("the cluster has no leader"))

@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/health/slots"
+	"github.com/pgregent/regent/internal/health"
 )
 
 func slotsCommand(a *session.App) *cobra.Command {
@@ -51,7 +51,7 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 	if err != nil {
 		return err
 	}
-	var o slots.Overview
+	var o health.SlotOverview
 	switch r := s.Call(ctx, caller, leader, http.MethodGet, "slots", nil, session.ReplyTimeout); {
 	case r.Status != http.StatusOK:
 		return session.Fail("The leader %s doesn't report its slots: %s", leader.Name, r.Text)
@@ -70,7 +70,7 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 	return nil
 }
 
-func slotTable(o slots.Overview, c session.Cluster) string {
+func slotTable(o health.SlotOverview, c session.Cluster) string {
 	size := func(n *uint64) string {
 		if n == nil {
 			return ""

@@ -18,7 +18,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/cli/sqlrun"
 	"github.com/pgregent/regent/internal/health/activity"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -90,7 +89,7 @@ type top struct {
 	query []string
 
 	on      session.Member
-	conn    *sqlrun.Conn // nil while logged out
+	conn    *session.SQLConn // nil while logged out
 	sampled activity.Top
 	names   map[relation]string
 }
@@ -125,13 +124,13 @@ func (t *top) logIn(ctx context.Context) error {
 	return nil
 }
 
-func (t *top) open(ctx context.Context, database string) (*sqlrun.Conn, error) {
+func (t *top) open(ctx context.Context, database string) (*session.SQLConn, error) {
 	params := t.Login(t.on, "", "", database)
 	params["application_name"] = "regent top"
 	for name, value := range activity.Settings() {
 		params["options"] += " -c " + name + "=" + strings.ReplaceAll(value, " ", `\ `)
 	}
-	return sqlrun.Open(ctx, params, func(string) {})
+	return session.OpenSQL(ctx, params, func(string) {})
 }
 
 func (t *top) logOut() {

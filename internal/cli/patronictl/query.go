@@ -16,7 +16,6 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/cli/sqlrun"
 )
 
 // queryOptions is what to ask of which member's PostgreSQL, and as whom.
@@ -129,18 +128,18 @@ func runQuery(ctx context.Context, s *session.Session, o queryOptions) error {
 	return nil
 }
 
-func runSQL(ctx context.Context, s *session.Session, c session.Cluster, o queryOptions) (sqlrun.Result, error) {
+func runSQL(ctx context.Context, s *session.Session, c session.Cluster, o queryOptions) (session.SQLResult, error) {
 	m, ok := memberToConnect(c, o.member, o.role)
 	if !ok {
-		return sqlrun.Result{}, noConnection(s, o)
+		return session.SQLResult{}, noConnection(s, o)
 	}
-	conn, err := sqlrun.Open(ctx, s.Login(m, o.user, o.password, o.database), func(text string) {
+	conn, err := session.OpenSQL(ctx, s.Login(m, o.user, o.password, o.database), func(text string) {
 		if !s.App.AsPatronictl() {
 			s.App.Errorf("%s\n", session.Printable(text))
 		}
 	})
 	if err != nil {
-		return sqlrun.Result{}, err
+		return session.SQLResult{}, err
 	}
 	defer conn.Close()
 	if !slices.Contains([]string{"", "any", "leader"}, o.role) { // the store's information may be slightly out of date
@@ -198,6 +197,6 @@ func queryFailed(a *session.App, o queryOptions, err error) {
 
 func (o queryOptions) tabular() bool { return o.format == "tsv" || o.format == "pretty" }
 
-func (o queryOptions) text(r sqlrun.Result) string {
+func (o queryOptions) text(r session.SQLResult) string {
 	return grid(session.Table{Header: r.Columns, Right: make([]bool, len(r.Columns))}, r.Rows, o.format, o.delimiter)
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -169,10 +168,10 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")
 	f.StringVar(&o.CAKey, "ca-key", "", "the `FILE` with that authority's key, which is not copied")
 	o.files = map[string]*string{
-		bundle.S3CA:      f.String("s3-ca", "", "the `FILE` with the authority of the object store's certificate, if that is private"),
-		bundle.StoreCA:   f.String("dcs-ca", "", "the `FILE` with the authority of etcd's or Consul's certificate"),
-		bundle.StoreCert: f.String("dcs-cert", "", "the `FILE` with a client certificate for etcd or Consul"),
-		bundle.StoreKey:  f.String("dcs-key", "", "the `FILE` with its key"),
+		spec.S3CAFile:      f.String("s3-ca", "", "the `FILE` with the authority of the object store's certificate, if that is private"),
+		spec.StoreCAFile:   f.String("dcs-ca", "", "the `FILE` with the authority of etcd's or Consul's certificate"),
+		spec.StoreCertFile: f.String("dcs-cert", "", "the `FILE` with a client certificate for etcd or Consul"),
+		spec.StoreKeyFile:  f.String("dcs-key", "", "the `FILE` with its key"),
 	}
 }
 

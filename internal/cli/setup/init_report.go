@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -232,7 +231,7 @@ func warnings(r plan.Result, dir string) (all []string) {
 			strings.Join(change.Hosts, ", "), strings.Join(change.TakenAway, "\n  "))
 	}
 	if was := r.Before; was != nil {
-		gone := document.Without(was.Clients, c.Clients)
+		gone := spec.Without(was.Clients, c.Clients)
 		warn(len(gone) > 0, "%s is no longer among the clients, so applications there may be locked out. To keep it, give --clients %s",
 			strings.Join(gone, ", "), strings.Join(slices.Concat(gone, c.Clients), ","))
 		for _, h := range was.Hosts {

@@ -20,9 +20,8 @@ import (
 	"github.com/pgregent/regent/internal/cli/clitest"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const three = "shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 "
@@ -85,9 +84,9 @@ func (a *admin) edit(name, old, with string) {
 	}
 }
 
-func (a *admin) bundleOf(name string) bundle.Bundle {
+func (a *admin) bundleOf(name string) spec.Bundle {
 	a.Helper()
-	b, err := bundle.Read([]byte(a.files()[name+".tar"]))
+	b, err := spec.ReadBundle([]byte(a.files()[name+".tar"]))
 	if err != nil {
 		a.Fatalf("%s.tar %v", name, err)
 	}
@@ -127,7 +126,7 @@ func (a *admin) member(name string, facts render.Facts) *config.Config {
 func (a *admin) certificate(name string) *x509.Certificate {
 	a.Helper()
 	files := a.bundleOf(name).Files
-	leaf, err := authority.Verify(a.bundleOf("clients").Files[bundle.CA], files[bundle.Cert], files[bundle.Key], a.now)
+	leaf, err := spec.VerifyCert(a.bundleOf("clients").Files[spec.CAFile], files[spec.CertFile], files[spec.KeyFile], a.now)
 	if err != nil {
 		a.Fatal(err)
 	}
@@ -349,7 +348,7 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 	said = a.init("shop --renew")
 	renewed := a.bundleOf("pg1")
 	if strings.Count(said, "scp ") != 4 || strings.Contains(said, "clients.tar") || !a.certificate("pg1").NotAfter.After(cert.NotAfter) ||
-		!bytes.Equal(renewed.Files[bundle.Key], old.Files[bundle.Key]) || !reflect.DeepEqual(renewed.Secrets, old.Secrets) ||
+		!bytes.Equal(renewed.Files[spec.KeyFile], old.Files[spec.KeyFile]) || !reflect.DeepEqual(renewed.Secrets, old.Secrets) ||
 		!renewed.Made.After(made) {
 		t.Errorf("a renewal: %s", said)
 	}
@@ -382,9 +381,13 @@ func TestTheUsersOwnAuthoritySigns(t *testing.T) {
 }
 
 // The sample's authority and secrets protect nothing.
-func TestAStoredDirectoryStillOpens(t *testing.T) { directoryOpens(t, "../../provision/testdata/0.5.0") }
+func TestAStoredDirectoryStillOpens(t *testing.T) {
+	directoryOpens(t, "../../provision/testdata/0.5.0")
+}
 
-func TestTheDirectoryOfA7e6c35Opens(t *testing.T) { directoryOpens(t, "../../provision/testdata/a7e6c35") }
+func TestTheDirectoryOfA7e6c35Opens(t *testing.T) {
+	directoryOpens(t, "../../provision/testdata/a7e6c35")
+}
 
 // A release refuses a key that it doesn't know, and a host may still have the former package.
 func TestAPlainArchiveHasOnlyKeysThatA7e6c35Wrote(t *testing.T) {
@@ -413,7 +416,7 @@ func directoryOpens(t *testing.T, sample string) {
 	a.now = old.Made.Add(time.Hour)
 	a.init("shop pg4=10.0.0.14 --renew")
 	if c := a.member("pg4", facts); c.Postgres.Superuser.Password.Reveal() != old.Secrets.Superuser || len(c.Raft.PartnerAddrs) != 3 ||
-		!bytes.Equal(a.bundleOf("pg4").Files[bundle.CA], old.Files[bundle.CA]) {
+		!bytes.Equal(a.bundleOf("pg4").Files[spec.CAFile], old.Files[spec.CAFile]) {
 		t.Errorf("the new member doesn't fit the old ones: %+v", c.Raft)
 	}
 }

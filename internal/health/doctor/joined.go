@@ -11,7 +11,6 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -94,17 +93,17 @@ func unplanned(cluster string, a, b *member) (all []string) {
 	}
 	for _, path := range joinedFiles(cluster) {
 		of := func(m *member) []byte { return annotation.ReplaceAll([]byte(m.files[path]), nil) }
-		for _, d := range document.CompareFiles(path, of(a), of(b)) {
+		for _, d := range spec.CompareFiles(path, of(a), of(b)) {
 			shared, natural := x.Shared.Sets(d.Key) || y.Shared.Sets(d.Key), ofOneHost.MatchString(d.Key) || render.Sized(d.Key)
 			if d.Key == spec.HBA && (len(d.Old) == 0 && len(y.Own.PostgreSQL.HBA) > 0 || len(d.New) == 0 && len(x.Own.PostgreSQL.HBA) > 0) {
 				continue // the other one has its rules from the dynamic configuration
 			} else if d.Key == spec.HBA {
-				d.Old, d.New = document.Without(d.Old, ownRules), document.Without(d.New, ownRules)
+				d.Old, d.New = spec.Without(d.Old, ownRules), spec.Without(d.New, ownRules)
 			} else if x.Own.Sets(d.Key) || y.Own.Sets(d.Key) || natural && !shared {
 				continue
 			}
 			only := func(values, others []string) string {
-				return document.Hide(d.Key, strings.Join(document.Without(values, others), ", "))
+				return spec.Hide(d.Key, strings.Join(spec.Without(values, others), ", "))
 			}
 			switch here, there := only(d.Old, d.New), only(d.New, d.Old); {
 			case here != there:

@@ -20,7 +20,6 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/applied"
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
@@ -82,7 +81,7 @@ type cluster struct {
 	unplaced []string
 	// asked is the member that has told the state.
 	asked   *host
-	record  applied.Record
+	record  plan.Applied
 	catalog catalog.Findings
 	// adopted are the settings that cluster.yml takes over. shared is set once the cluster has the draft's.
 	adopted []string

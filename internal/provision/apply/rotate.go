@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -143,7 +142,7 @@ func (r *run) checkClients(ctx context.Context) error {
 		}
 	}
 	sign := "the plan lists no app_hosts"
-	if strangers := slices.Compact(slices.Sorted(slices.Values(document.Without(connected, known)))); len(strangers) > 0 {
+	if strangers := slices.Compact(slices.Sorted(slices.Values(spec.Without(connected, known)))); len(strangers) > 0 {
 		sign = "clients are connected from " + join(strangers) + ", which the plan does not list"
 	} else if len(first.Cluster.AppHosts) > 0 {
 		return nil

@@ -12,9 +12,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/cli/rolling"
-	"github.com/pgregent/regent/internal/provision/applied"
 	"github.com/pgregent/regent/internal/provision/catalog"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
@@ -25,7 +23,7 @@ import (
 // copies have the record.
 func (c *cluster) observe(ctx context.Context) error {
 	c.look(ctx)
-	c.record = applied.Record{}
+	c.record = plan.Applied{}
 	if !c.exists() {
 		return nil
 	}
@@ -34,9 +32,9 @@ func (c *cluster) observe(ctx context.Context) error {
 		h.server = reply.Server
 		return err
 	})
-	c.record, _ = applied.In(c.state.Dynamic, c.Cluster)
+	c.record, _ = plan.AppliedIn(c.state.Dynamic, c.Cluster)
 	for _, h := range c.helpers() {
-		if cached, _ := applied.In(h.server.Cached, c.Cluster); c.state.Dynamic == nil && cached.Version > c.record.Version {
+		if cached, _ := plan.AppliedIn(h.server.Cached, c.Cluster); c.state.Dynamic == nil && cached.Version > c.record.Version {
 			c.record = cached
 		}
 	}
@@ -54,13 +52,13 @@ func (r *run) adopt(c *cluster) (bool, error) {
 	if c.state.Dynamic == nil || c.adopts != nil {
 		return false, nil
 	}
-	members := map[string]applied.Local{}
+	members := map[string]plan.AppliedLocal{}
 	c.unasked = nil
 	for _, h := range those(c.members(), func(h *host) bool { return !h.New && !c.ownsOn(h) }) {
 		if h.conn == nil || h.server.Down != "" {
 			c.unasked = append(c.unasked, h.Name)
 		} else {
-			members[h.Name] = applied.Local{Edits: h.Edits, System: h.server.System, Overrides: h.server.Overrides}
+			members[h.Name] = plan.AppliedLocal{Edits: h.Edits, System: h.server.System, Overrides: h.server.Overrides}
 		}
 	}
 	record, failure := c.record, error(nil)
@@ -127,7 +125,7 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 		if !c.owns() || current.Same(wanted, key) || current.Same(c.record.Settings, key) || wanted[key] == "" && c.Cluster.Sets(key) {
 			continue
 		}
-		says := func(t spec.Tree) string { return cmp.Or(document.Hide(key, t.Text(key)), "not set") }
+		says := func(t spec.Tree) string { return cmp.Or(spec.Hide(key, t.Text(key)), "not set") }
 		if key == spec.HBA {
 			behind = append(behind, "the dynamic configuration has other rules of pg_hba")
 			continue
@@ -149,7 +147,7 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 func (c *cluster) undoneOn(h *host) (texts []string) {
 	for _, key := range slices.Sorted(maps.Keys(h.server.System)) {
 		if c.ownsOn(h) {
-			texts = append(texts, key+" is "+document.Hide(key, h.server.System[key])+" by ALTER SYSTEM")
+			texts = append(texts, key+" is "+spec.Hide(key, h.server.System[key])+" by ALTER SYSTEM")
 		}
 	}
 	for _, address := range h.server.Intruders {
@@ -208,7 +206,7 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 	record.Describe(c.Cluster, c.planned(), c.Made)
 	by, _, _ := strings.Cut(r.Who, "\n")
 	record.Advance(c.Lineage.Digests, c.Lineage.Version(), strings.Replace(by, " since ", " at ", 1))
-	record.Hosts = map[string]applied.Host{}
+	record.Hosts = map[string]plan.AppliedHost{}
 	for _, h := range c.hosts {
 		record.Hosts[h.Name] = h.id.Seen
 		if h.conn == nil {

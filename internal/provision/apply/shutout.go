@@ -11,8 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -58,7 +56,7 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 	r.dialAll(ctx, c, those(c.formerClients, func(h *host) bool { return !h.skipped }))
 	planned := c.addressesOf(those(c.hosts, (*host).isClient))
 	for _, h := range c.formerClients {
-		if len(document.Without(h.id.Seen.Addresses, planned)) < len(h.id.Seen.Addresses) {
+		if len(spec.Without(h.id.Seen.Addresses, planned)) < len(h.id.Seen.Addresses) {
 			h.hangUp()
 			h.id, h.unreachable = onhost.Identity{}, fmt.Errorf("%s now leads to a host of the plan", h.Name)
 		}
@@ -78,12 +76,12 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 				c.unplaced = append(c.unplaced, l.Name)
 			}
 		}
-		p.ShutOut[i].Addresses = document.Without(l.Addresses, c.staying)
+		p.ShutOut[i].Addresses = spec.Without(l.Addresses, c.staying)
 	}
 	if err := c.spareClients(ctx, p.ShutOut); err != nil {
 		return err
 	}
-	if len(p.ShutOut)+len(p.Removed) > 0 || len(document.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
+	if len(p.ShutOut)+len(p.Removed) > 0 || len(spec.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
 		c.pending = &p
 		c.Draft, err = r.draft(c)
 	}
@@ -100,18 +98,18 @@ func (c *cluster) spareClients(ctx context.Context, leavers []plan.Leaver) error
 		}
 	}
 	for i, l := range leavers {
-		doubtful := document.Without(l.Addresses, decided)
+		doubtful := spec.Without(l.Addresses, decided)
 		for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Down == "" && len(doubtful) > 0 }) {
 			reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Clients})
 			if err != nil {
 				return err
 			}
-			inUse := document.Without(doubtful, document.Without(doubtful, reply.Names))
-			if len(document.Without(inUse, c.Cluster.Clients)) > 0 {
+			inUse := spec.Without(doubtful, spec.Without(doubtful, reply.Names))
+			if len(spec.Without(inUse, c.Cluster.Clients)) > 0 {
 				return fmt.Errorf("%s does not answer at %s, but applications are connected from there, so that address may have changed hands. "+
 					"In cluster.yml, add it to `shut_out` to reject them, or to `clients` to let them stay", l.Name, join(inUse))
 			}
-			leavers[i].Addresses = document.Without(leavers[i].Addresses, inUse)
+			leavers[i].Addresses = spec.Without(leavers[i].Addresses, inUse)
 		}
 	}
 	return nil
@@ -131,7 +129,7 @@ func (c *cluster) asLeaver(ctx context.Context, old *host) (plan.Leaver, bool) {
 	l := plan.Leaver{Name: old.Name}
 	recorded := slices.ContainsFunc(c.record.Cluster().Hosts, old.Is)
 	if recorded {
-		l.Host = c.record.Hosts[old.Name]
+		l.AppliedHost = c.record.Hosts[old.Name]
 	}
 	l.Addresses = slices.Concat(l.Addresses, lookUp(ctx, old.Address), old.id.Seen.Addresses)
 	l.Addresses = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(l.Addresses))),
@@ -144,13 +142,13 @@ func (c *cluster) asLeaver(ctx context.Context, old *host) (plan.Leaver, bool) {
 // findFormerClients goes by the addresses, because a host may only have got another destination.
 func (c *cluster) findFormerClients(p *plan.Pending) error {
 	clients, last := those(c.hosts, (*host).isClient), c.record.Cluster()
-	stays := func(name string, h applied.Host) bool {
-		return slices.Contains(names(clients), name) || len(document.Without(h.Addresses, c.addressesOf(clients))) < len(h.Addresses)
+	stays := func(name string, h plan.AppliedHost) bool {
+		return slices.Contains(names(clients), name) || len(spec.Without(h.Addresses, c.addressesOf(clients))) < len(h.Addresses)
 	}
-	p.ShutOut = slices.DeleteFunc(slices.Clone(p.ShutOut), func(l plan.Leaver) bool { return l.Client && stays(l.Name, l.Host) })
+	p.ShutOut = slices.DeleteFunc(slices.Clone(p.ShutOut), func(l plan.Leaver) bool { return l.Client && stays(l.Name, l.AppliedHost) })
 	for _, name := range slices.Sorted(maps.Keys(c.record.Hosts)) {
-		l := plan.Leaver{Name: name, Client: true, Host: c.record.Hosts[name]}
-		if !slices.Contains(slices.Concat(last.AppHosts, last.MonitoringHosts), name) || stays(name, l.Host) ||
+		l := plan.Leaver{Name: name, Client: true, AppliedHost: c.record.Hosts[name]}
+		if !slices.Contains(slices.Concat(last.AppHosts, last.MonitoringHosts), name) || stays(name, l.AppliedHost) ||
 			slices.ContainsFunc(p.ShutOut, l.Is) {
 			continue
 		}
@@ -213,7 +211,7 @@ func (r *run) checkStrangers(ctx context.Context, c *cluster) error {
 		if err != nil {
 			return err
 		}
-		strangers = append(strangers, document.Without(reply.Names, known)...)
+		strangers = append(strangers, spec.Without(reply.Names, known)...)
 	}
 	for _, pool := range c.state.Pools {
 		if hostname, _, _ := strings.Cut(pool, " "); !slices.Contains(hostnames, hostname) {
@@ -340,7 +338,7 @@ func (r *run) endShutOut(ctx context.Context, begun bool) error {
 func (c *cluster) amend(request *plan.Request) {
 	request.ShutsOut = c.shutsOut
 	request.Options = func(described *spec.Cluster) {
-		described.ShutOut = document.Without(described.ShutOut, c.staying)
+		described.ShutOut = spec.Without(described.ShutOut, c.staying)
 		if c.adopts != nil {
 			c.adopts(described)
 		}

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // step prints a heading, and has a host do a request.
@@ -306,7 +306,7 @@ func (r *run) restart(ctx context.Context, c *cluster) error {
 	expected := names(those(c.hosts, func(h *host) bool { return h.expectsRestart }))
 	for begun := time.Now(); r.Restart || len(expected) > 0; {
 		c.look(ctx)
-		if len(document.Without(expected, c.state.PendingRestart)) == 0 || time.Since(begun) > noticeWait {
+		if len(spec.Without(expected, c.state.PendingRestart)) == 0 || time.Since(begun) > noticeWait {
 			break
 		}
 		if err := routines.Wait(ctx, 300*time.Millisecond); err != nil {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -175,7 +174,7 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	}
 	all = append(all, c.drift...)
 	if c.exists() {
-		c.UnplannedUsers = document.Without(c.UnplannedUsers, c.catalog.Leavers)
+		c.UnplannedUsers = spec.Without(c.UnplannedUsers, c.catalog.Leavers)
 		all = append(all, c.Cautions()...)
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
@@ -205,7 +204,7 @@ func (c *cluster) choosePasswords(ctx context.Context) error {
 	}
 	c.roles = reply.Names
 	if !c.state.Standby { // it can't tell whether the primary has set them
-		c.roles = slices.Concat(c.roles, document.Without(reply.Unknown, document.Without(reply.Unknown, changed)))
+		c.roles = slices.Concat(c.roles, spec.Without(reply.Unknown, spec.Without(reply.Unknown, changed)))
 	}
 	switch roles := join(c.roles); {
 	case len(c.roles) == 0:
@@ -234,11 +233,11 @@ func (r *run) findDrift(c *cluster) {
 		}
 	}
 	present := slices.Concat(c.state.Members, c.state.Servers)
-	note(document.Without(present, names(slices.Concat(c.hosts, c.leaving))),
+	note(spec.Without(present, names(slices.Concat(c.hosts, c.leaving))),
 		"%s is in the cluster, but not in the plan. Add it with `regent init`, or stop it and run `regent remove --member`.")
 	settled := those(c.hosts, func(h *host) bool { return h.hasJoined(c) && len(h.Changes) == 0 })
 	if c.Cluster.Store() == "raft" {
-		note(document.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
+		note(spec.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
 			"somebody has removed the vote of %s. To give it back, stop Regent there, delete /var/lib/regent/raft, and repeat the command.")
 		note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
 			"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
@@ -263,7 +262,7 @@ func (r *run) findDrift(c *cluster) {
 	}
 	if c.answering() == nil {
 		planned := spec.LibrariesIn(render.Dynamic(c.Cluster, c.record.Without, nil).Text(render.Preload))
-		note(document.Without(c.catalog.Libraries, planned),
+		note(spec.Without(c.catalog.Libraries, planned),
 			"%s stays preloaded until PostgreSQL can tell that no extension needs it. If it prevents a start, use `regent edit-config`.")
 	}
 	note(c.unplaced, "the address of %s is unknown, so it keeps its access. Add that address to shut_out in cluster.yml.")
@@ -275,7 +274,7 @@ func (r *run) findDrift(c *cluster) {
 
 // checkLibraries matters because a skipped member gets the list by itself, and would not start without a library of it.
 func (c *cluster) checkLibraries() error {
-	added := document.Without(pgconf.LibraryList(c.planned().Text(render.Preload)), pgconf.LibraryList(c.state.Dynamic.Text(render.Preload)))
+	added := spec.Without(pgconf.LibraryList(c.planned().Text(render.Preload)), pgconf.LibraryList(c.state.Dynamic.Text(render.Preload)))
 	skipped := those(c.members(), func(h *host) bool { return h.skipped })
 	if c.state.Dynamic == nil || !c.owns() || len(added) == 0 || len(skipped) == 0 {
 		return nil
@@ -286,7 +285,7 @@ func (c *cluster) checkLibraries() error {
 
 // pendingRestart warns of the members that wait for a restart, unless the run has done so, and says how to do it.
 func (c *cluster) pendingRestart() []string {
-	waiting := document.Without(c.state.PendingRestart, c.advised)
+	waiting := spec.Without(c.state.PendingRestart, c.advised)
 	if len(waiting) == 0 {
 		return nil
 	}

@@ -8,9 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/applied"
 	"github.com/pgregent/regent/internal/provision/apply"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
@@ -280,9 +278,9 @@ func TestPasswordsAreReplacedOnlyWithAllMembers(t *testing.T) {
 }
 
 // joinByHand leaves the record as `regent join` does with the directory's bundle.
-func (w *world) joinByHand() bundle.Bundle {
+func (w *world) joinByHand() spec.Bundle {
 	b := w.read([]byte(w.file("pg1.tar")))
-	r, _ := applied.In(w.dynamic, b.Cluster)
+	r, _ := plan.AppliedIn(w.dynamic, b.Cluster)
 	r.ByHand = true
 	r.Describe(b.Cluster, render.Dynamic(b.Cluster, r.Without, nil), b.Made)
 	w.dynamic = r.Beside(r.Settings, b.Cluster.ID)
@@ -309,7 +307,7 @@ func TestACopyThatLacksAJoinByHandIsRefused(t *testing.T) {
 		w.expect(check, apply.CodeDiffers, "takes away "+workMem)
 
 		w.dir = filepath.Join(w.TempDir(), "shop")
-		joined.Files[bundle.Cert] = w.machines[pg(1).Address].cert
+		joined.Files[spec.CertFile] = w.machines[pg(1).Address].cert
 		if err := plan.Recover(w.dir, joined, 1); err != nil {
 			w.Fatal(err)
 		}

@@ -20,8 +20,6 @@ import (
 
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/provision/apply"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
@@ -42,7 +40,7 @@ type world struct {
 	// seats are the voters' addresses, by their names.
 	seats     map[string]string
 	passwords map[string]string
-	bundles   map[string]bundle.Bundle
+	bundles   map[string]spec.Bundle
 	// log has the requests that have changed something.
 	log []string
 	// cutAt loses the connection in that request, counted from 1. With cutLate, the request has its effect first.
@@ -63,7 +61,7 @@ type world struct {
 
 type machine struct {
 	address        string
-	has            *bundle.Bundle
+	has            *spec.Bundle
 	cert           []byte
 	runs, down     bool
 	unfinished     bool
@@ -89,7 +87,7 @@ func inWorld(t *testing.T, play func(*world)) {
 }
 
 func newWorld(t testing.TB, dir string) *world {
-	w := &world{TB: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]bundle.Bundle{}}
+	w := &world{TB: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]spec.Bundle{}}
 	w.dialer = w.dial
 	w.init(func(r *plan.Request) {
 		r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
@@ -219,11 +217,11 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 }
 
 // read parses each bundle once, because a run sends it with many requests.
-func (w *world) read(text []byte) bundle.Bundle {
+func (w *world) read(text []byte) spec.Bundle {
 	if b, known := w.bundles[string(text)]; known {
 		return b
 	}
-	b, err := bundle.Read(text)
+	b, err := spec.ReadBundle(text)
 	if err != nil {
 		w.Error(err)
 	}
@@ -231,7 +229,7 @@ func (w *world) read(text []byte) bundle.Bundle {
 	return b
 }
 
-func passwordsOf(b bundle.Bundle) map[string]string {
+func passwordsOf(b spec.Bundle) map[string]string {
 	return map[string]string{"postgres": b.Secrets.Superuser, "replicator": b.Secrets.Replication, "shop": b.Secrets.Application}
 }
 
@@ -308,7 +306,7 @@ func (w *world) state() onhost.State {
 	return s
 }
 
-func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings) {
+func (w *world) examine(m *machine, b spec.Bundle) (f install.Findings) {
 	if m.has == nil {
 		return install.Findings{New: true, Changes: []string{"set up"}}
 	}
@@ -316,7 +314,7 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings) {
 	f.Archives = b.IsMember() && m.has.Cluster.Backups.To == b.Cluster.Backups.To
 	f.Occupied = b.IsMember() && b.Cluster.Backups.To == "/srv/taken"
 	f.Moves = m.former != "" || b.IsMember() && m.has.Cluster.Backups.To != b.Cluster.Backups.To
-	f.Trust = !bytes.Equal(b.Files[bundle.CA], m.has.Files[bundle.CA]) || b.Secrets.Raft != m.has.Secrets.Raft
+	f.Trust = !bytes.Equal(b.Files[spec.CAFile], m.has.Files[spec.CAFile]) || b.Secrets.Raft != m.has.Secrets.Raft
 	if !sameFiles(*m.has, b) || m.unfinished || !m.runs {
 		f.Changes = []string{"files"}
 	}
@@ -328,13 +326,13 @@ func (w *world) examine(m *machine, b bundle.Bundle) (f install.Findings) {
 	return f
 }
 
-func inFile(b bundle.Bundle) spec.Values {
+func inFile(b spec.Bundle) spec.Values {
 	return slices.DeleteFunc(slices.Clone(b.Cluster.PostgreSQL.Parameters), render.IsShared)
 }
 
 // sameFiles ignores what a member gets from the dynamic configuration.
-func sameFiles(a, b bundle.Bundle) bool {
-	for _, x := range []*bundle.Bundle{&a, &b} {
+func sameFiles(a, b spec.Bundle) bool {
+	for _, x := range []*spec.Bundle{&a, &b} {
 		c, own := &x.Cluster, inFile(*x)
 		x.Made, x.Lines, c.Settings, c.Clients, c.ShutOut, c.Dynamic = time.Time{}, nil, spec.Settings{}, nil, nil, nil
 		c.TakeoverAfter, c.Creation.Async, c.PostgreSQL.Parameters = 0, false, own
@@ -342,14 +340,14 @@ func sameFiles(a, b bundle.Bundle) bool {
 	return bytes.Equal(a.Tar(), b.Tar())
 }
 
-func (w *world) install(m *machine, b bundle.Bundle) {
+func (w *world) install(m *machine, b spec.Bundle) {
 	for role, password := range passwordsOf(b) {
 		if password != "" && w.leader != "" && w.passwords[role] != password && m.has != nil && passwordsOf(*m.has)[role] != password {
 			w.Errorf("%s gets a password that the role %s lacks", m.address, role)
 		}
 	}
-	if b.Files[bundle.Cert] != nil {
-		m.cert = b.Files[bundle.Cert]
+	if b.Files[spec.CertFile] != nil {
+		m.cert = b.Files[spec.CertFile]
 	}
 	if b.IsMember() && m.has != nil && m.has.Cluster.Backups.To != b.Cluster.Backups.To {
 		m.former = m.has.Cluster.Backups.To
@@ -357,7 +355,7 @@ func (w *world) install(m *machine, b bundle.Bundle) {
 	m.has = &b
 }
 
-func (w *world) join(m *machine, b bundle.Bundle) (finished bool, err error) {
+func (w *world) join(m *machine, b spec.Bundle) (finished bool, err error) {
 	w.install(m, b)
 	m.runs, m.unfinished = true, true
 	if w.leader == "" && len(w.members()) >= len(b.Cluster.Voters()) {
@@ -450,7 +448,7 @@ func (w *world) checkLogins(changed *machine) {
 			if server != changed && m != changed || m.has == nil || !m.runs || w.rejects(m.address) {
 				continue
 			}
-			w.never(authority.RootOf(server.cert, m.has.Files[bundle.CA]) == nil, m.address+" does not trust "+server.has.For)
+			w.never(spec.RootOf(server.cert, m.has.Files[spec.CAFile]) == nil, m.address+" does not trust "+server.has.For)
 			s := m.has.Secrets
 			accepts := slices.Contains([]string{s.Raft, s.RaftAccepted}, server.has.Secrets.Raft)
 			w.never(m.has.IsMember() && !accepts, m.address+" refuses the store's password of "+server.has.For)

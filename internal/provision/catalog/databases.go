@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -40,7 +39,7 @@ func (w *work) compareDatabases(ctx context.Context) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.had.Readers)) {
-		for _, reader := range document.Without(w.had.Readers[name], w.has.Readers[name]) {
+		for _, reader := range spec.Without(w.had.Readers[name], w.has.Readers[name]) {
 			if w.owners[name] != "" {
 				err = errors.Join(err, w.ifAny(ctx, false, step{
 					what: fmt.Sprintf("stop %s from reading the database %s", reader, name), database: name, generator: parties(reader) + revokes,

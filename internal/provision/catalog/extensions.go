@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -29,7 +28,7 @@ func (w *work) readExtensions(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the available extensions: %w", err)
 	}
-	return lacks(document.Without(w.plan.Extensions(), available))
+	return lacks(spec.Without(w.plan.Extensions(), available))
 }
 
 func lacks(extensions []string) error {
@@ -50,7 +49,7 @@ func (w *work) compareExtensions(ctx context.Context, d spec.Database) (err erro
 	owner := w.plan.OwnerOf(d)
 	for _, name := range d.Extensions {
 		isNew := !slices.Contains(present, name)
-		if len(document.Without(spec.LibrariesOf(name), w.loaded)) > 0 || name == "pg_cron" && w.scheduler != d.Name {
+		if len(spec.Without(spec.LibrariesOf(name), w.loaded)) > 0 || name == "pg_cron" && w.scheduler != d.Name {
 			w.Waiting = union(w.Waiting, []string{name})
 			continue
 		}
@@ -76,12 +75,12 @@ func (w *work) findLibraries(ctx context.Context) {
 		if err == nil && len(unused) > 0 {
 			var present []string
 			present, err = w.list(ctx, name, installed)
-			unused = document.Without(unused, spec.LibrariesOf(present...))
+			unused = spec.Without(unused, spec.LibrariesOf(present...))
 		}
 	}
 	w.Libraries = w.loaded
 	if err == nil {
-		w.Libraries = document.Without(w.loaded, unused)
+		w.Libraries = spec.Without(w.loaded, unused)
 	}
 	if slices.Contains(w.Libraries, "pg_cron") {
 		w.Parameters = spec.Values{{Name: spec.CronDatabase, Text: w.scheduler}}

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pgpass"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -72,7 +71,7 @@ func (w *work) compareRoles(ctx context.Context) (err error) {
 			err = errors.Join(err, w.setPassword(name, password))
 		}
 	}
-	for _, name := range document.Without(w.had.Users, w.has.Users) {
+	for _, name := range spec.Without(w.had.Users, w.has.Users) {
 		r, exists := w.roles[name]
 		if exists && !r.Super && name != w.plan.Creation.User && name != spec.Replication && w.secrets.PoolUsers[name] == "" {
 			w.alter(name, "NOLOGIN PASSWORD NULL")
@@ -161,7 +160,7 @@ func (w *work) compareSettings(ctx context.Context, u spec.User) (err error) {
 		if text, isSet := stored[name]; isSet && assignment(name, text) == assignment(name, v.Text) {
 			continue
 		}
-		w.say("set %s of the user %s to %s", name, u.Name, document.Hide(name, v.Text))
+		w.say("set %s of the user %s to %s", name, u.Name, spec.Hide(name, v.Text))
 		w.alter(u.Name, assignment(name, v.Text))
 		if name == limit || name == "default_text_search_config" { // that may exist only in the user's database
 			continue
@@ -170,7 +169,7 @@ func (w *work) compareSettings(ctx context.Context, u spec.User) (err error) {
 			err = errors.Join(err, fmt.Errorf("PostgreSQL refuses the setting %s of the user %s: %w", name, u.Name, refusal))
 		}
 	}
-	for _, name := range document.Without(w.had.Settings[u.Name], w.has.Settings[u.Name]) {
+	for _, name := range spec.Without(w.had.Settings[u.Name], w.has.Settings[u.Name]) {
 		reset := "RESET " + ident(name)
 		if name == limit {
 			reset = assignment(limit, "-1")

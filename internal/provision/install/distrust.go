@@ -21,8 +21,6 @@ import (
 
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -34,7 +32,7 @@ import (
 // passwords in the host's file, and so replaces the agent's or witness's process.
 
 const (
-	caFile = render.TLSDir + "/" + bundle.CA
+	caFile = render.TLSDir + "/" + spec.CAFile
 	// distrustedFile has the authorities that the member no longer trusts, until the sessions that they have admitted are ended.
 	distrustedFile = render.ConfigDir + "/distrusted"
 )
@@ -47,7 +45,7 @@ func (j *join) noteDistrust() error {
 		}
 		pending, _ := nolink.Read(j.host.path(distrustedFile)) // usually there is none
 		if dropped := without(slices.Concat(pending, s.found), s.written()); len(dropped) > 0 {
-			return j.host.write(render.File{Path: distrustedFile, Text: authority.Encode(dropped...), Access: render.RootOnly})
+			return j.host.write(render.File{Path: distrustedFile, Text: spec.EncodePEM(dropped...), Access: render.RootOnly})
 		}
 	}
 	return nil
@@ -55,8 +53,8 @@ func (j *join) noteDistrust() error {
 
 // without returns the authorities of a text whose keys are not among the trusted ones.
 func without(text, trusted []byte) []*x509.Certificate {
-	all, _ := authority.Certificates(text) // a text without any drops none
-	kept, _ := authority.Certificates(trusted)
+	all, _ := spec.Certificates(text) // a text without any drops none
+	kept, _ := spec.Certificates(trusted)
 	return slices.DeleteFunc(all, func(c *x509.Certificate) bool {
 		return slices.ContainsFunc(kept, func(k *x509.Certificate) bool {
 			return bytes.Equal(k.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
@@ -127,7 +125,7 @@ func (j *join) endSessions(ctx context.Context, c *config.Config, dropped []*x50
 	if err = errors.Join(err, json.Unmarshal([]byte(said), &found)); err != nil {
 		return err
 	}
-	roots, _ := authority.Certificates(trusted) // without any, the server would not have answered
+	roots, _ := spec.Certificates(trusted) // without any, the server would not have answered
 	if stillTrusts(served, dropped, roots, found.Loaded.Before(written.ModTime())) {
 		return fmt.Errorf("PostgreSQL has not loaded %s", caFile)
 	}

@@ -10,21 +10,19 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // secretsByKey returns the secrets by their keys in the host's files.
-func secretsByKey(b *bundle.Bundle) map[string]*string {
+func secretsByKey(b *spec.Bundle) map[string]*string {
 	s := &b.Secrets
 	all := map[string]*string{
 		"postgresql.authentication.superuser.password": &s.Superuser, "postgresql.authentication.replication.password": &s.Replication,
 		"restapi.authentication.password": &s.REST, "bootstrap.users." + b.Cluster.Creation.User + ".password": &s.Application,
 		"raft.password": &s.Raft, "etcd3.username": &s.EtcdUser, "etcd3.password": &s.EtcdPassword, "consul.token": &s.ConsulToken,
-		document.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
+		spec.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
 	}
 	if b.Cluster.Backups.Encrypted { // otherwise it may be a setting of the plan
 		all["pgbackrest.repo1-cipher-pass"] = &s.BackupKey
@@ -44,7 +42,7 @@ func (j *join) mergeEdits() (err error) {
 
 // baseOf returns the file as the former plan had it. The record has no secrets. So each one that differs is tried as the
 // bundle's and as the file's, until the record's checksum fits. If none does, they all count as changes of the plan.
-func (j *join) baseOf(s *step, own document.Document) (text []byte) {
+func (j *join) baseOf(s *step, own spec.Document) (text []byte) {
 	former := j.Bundle
 	former.Cluster = j.before.Cluster
 	secrets := secretsByKey(&former)
@@ -67,7 +65,7 @@ func (j *join) baseOf(s *step, own document.Document) (text []byte) {
 }
 
 // rendered returns one of a host's files, or nil if it has no such file.
-func rendered(b bundle.Bundle, facts render.Facts, path string) []byte {
+func rendered(b spec.Bundle, facts render.Facts, path string) []byte {
 	files, _ := render.Files(b, facts, "/") // plan reports a template that doesn't work
 	if at := slices.IndexFunc(files, func(f render.File) bool { return f.Path == path }); at >= 0 {
 		return files[at].Text
@@ -104,18 +102,18 @@ func (j *join) keepDefaults() {
 }
 
 func (j *join) merge(s *step) error {
-	own, errOwn := document.Parse(s.Path, s.found)
-	next, errNext := document.Parse(s.Path, s.Text)
+	own, errOwn := spec.ParseDocument(s.Path, s.found)
+	next, errNext := spec.ParseDocument(s.Path, s.Text)
 	if readable := errOwn == nil && errNext == nil; !readable {
 		return nil
 	}
 	baseText := j.baseOf(s, own)
-	base, _ := document.Parse(s.Path, baseText) // it is empty if the former plan lacked the file
+	base, _ := spec.ParseDocument(s.Path, baseText) // it is empty if the former plan lacked the file
 	changed := false
-	for _, d := range document.Compare(own, next) {
+	for _, d := range spec.Compare(own, next) {
 		was := base.Values[d.Key]
 		if s.behind { // what the file lacks has never arrived
-			was = document.Without(was, document.Without(was, d.Old))
+			was = spec.Without(was, spec.Without(was, d.Old))
 		}
 		values, ok := j.resolve(d, was)
 		if !ok && !s.behind {
@@ -129,12 +127,12 @@ func (j *join) merge(s *step) error {
 		return nil
 	}
 	s.verdict, s.behind = edited, false
-	s.edits = slices.DeleteFunc(document.Compare(next, own), func(d document.Difference) bool {
+	s.edits = slices.DeleteFunc(spec.Compare(next, own), func(d spec.Difference) bool {
 		return strings.HasPrefix(d.Key, "bootstrap.") // it has had its effect
 	})
 	former, older := render.WithFormerComments(baseText)
 	switch ours := slices.Concat(s.Text, baseText, former, older); {
-	case len(document.Compare(next, own)) == 0 && !s.linked && !hasOtherComments(s.found, ours): // the edits have been moved
+	case len(spec.Compare(next, own)) == 0 && !s.linked && !hasOtherComments(s.found, ours): // the edits have been moved
 		s.verdict, s.merged = current, s.Text
 	case changed:
 		s.merged = own.Text()
@@ -148,7 +146,7 @@ func hasOtherComments(text, ours []byte) bool {
 }
 
 // resolve chooses between the file's value, which is Old, and the plan's. was is what the plan had before.
-func (j *join) resolve(d document.Difference, was []string) (values []string, ok bool) {
+func (j *join) resolve(d spec.Difference, was []string) (values []string, ok bool) {
 	switch {
 	case len(d.New) > 0 && slices.Contains(render.SidecarKeys, d.Key): // baseOf can't find the former one
 		return d.New, true
@@ -159,7 +157,7 @@ func (j *join) resolve(d document.Difference, was []string) (values []string, ok
 	case slices.Equal(was, d.Old):
 		return d.New, true
 	case slices.Contains([]string{spec.HBA, "raft.partner_addrs", "etcd3.hosts", "regent.router.members", "regent.pgbouncer.members"}, d.Key):
-		return document.MergeList(was, d.Old, d.New), true
+		return spec.MergeList(was, d.Old, d.New), true
 	case j.Settings().Sets(d.Key):
 		return d.New, true
 	}
@@ -175,7 +173,7 @@ func (j *join) asPlanned() (err error) {
 		}
 		for _, d := range s.edits {
 			asked := j.Settings().Sets(d.Key) || secretsByKey(&j.Bundle)[d.Key] != nil
-			if asked && len(document.Without(d.Old, d.New)) > 0 {
+			if asked && len(spec.Without(d.Old, d.New)) > 0 {
 				err = errors.Join(err, fmt.Errorf("%s in %s was changed by hand. Put that value into cluster.yml or secrets.yml, "+
 					"or move the file away and repeat the command", d.Key, s.Path))
 			}
@@ -191,10 +189,10 @@ func (j *join) asPlanned() (err error) {
 }
 
 // timerOverride returns the file of `systemctl edit`, if it sets anything.
-func (j *join) timerOverride() (string, []document.Difference) {
+func (j *join) timerOverride() (string, []spec.Difference) {
 	path := filepath.Join(filepath.Dir(render.TimerFile), "override.conf")
 	text, _ := nolink.Read(j.host.path(path)) // most hosts have none
-	edits := slices.DeleteFunc(document.CompareFiles(path, nil, text), func(d document.Difference) bool {
+	edits := slices.DeleteFunc(spec.CompareFiles(path, nil, text), func(d spec.Difference) bool {
 		return !strings.HasPrefix(d.Key, spec.Timer)
 	})
 	if !j.IsMember() || len(edits) == 0 {
@@ -210,11 +208,11 @@ func (j *join) movableEdits() (edits map[string]string, keys []string) {
 	for _, s := range j.steps {
 		for _, d := range s.edits {
 			movable := func(text string) bool { return new(spec.Settings).Add(d.Key, text) }
-			if !j.IsMember() || !slices.ContainsFunc(document.Without(d.New, d.Old), movable) {
+			if !j.IsMember() || !slices.ContainsFunc(spec.Without(d.New, d.Old), movable) {
 				continue
 			}
 			keys = append(keys, d.Key)
-			if s.Path == render.MemberFile && d.Key != spec.HBA && len(d.New) == 1 && document.Hide(d.Key, d.New[0]) == d.New[0] {
+			if s.Path == render.MemberFile && d.Key != spec.HBA && len(d.New) == 1 && spec.Hide(d.Key, d.New[0]) == d.New[0] {
 				edits[d.Key] = d.New[0]
 			}
 		}
@@ -223,16 +221,16 @@ func (j *join) movableEdits() (edits map[string]string, keys []string) {
 }
 
 // howToMove says what cluster.yml needs to have the edits of a file.
-func howToMove(path string, edits []document.Difference) (advice string) {
+func howToMove(path string, edits []spec.Difference) (advice string) {
 	var movable spec.Settings
 	var others []string
 	for _, d := range edits {
 		values, moved := d.New, false
 		if d.Key == spec.HBA {
-			values = document.Without(d.New, d.Old)
+			values = spec.Without(d.New, d.Old)
 		}
 		for _, text := range values {
-			moved = movable.Add(d.Key, document.Hide(d.Key, text)) || moved
+			moved = movable.Add(d.Key, spec.Hide(d.Key, text)) || moved
 		}
 		if !moved {
 			others = append(others, d.Key)

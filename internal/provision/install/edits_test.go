@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -16,7 +15,7 @@ import (
 // member is a host that a7e6c35 has joined.
 type member struct {
 	host
-	bundle.Bundle
+	spec.Bundle
 }
 
 func newMember(t *testing.T) *member {

@@ -10,9 +10,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -41,7 +38,7 @@ type Findings struct {
 }
 
 // Examine runs the checks of Join for `regent apply`, and changes nothing.
-func Examine(ctx context.Context, a *session.App, b bundle.Bundle, o Options) (f Findings, err error) {
+func Examine(ctx context.Context, a *session.App, b spec.Bundle, o Options) (f Findings, err error) {
 	o.Check = true
 	j := &join{Options: o, Bundle: b, app: a, source: b.For + ".tar", host: tree{root: "/"}, driven: true}
 	err = j.checked(ctx, func() error {
@@ -52,7 +49,7 @@ func Examine(ctx context.Context, a *session.App, b bundle.Bundle, o Options) (f
 }
 
 // Apply is Join for `regent apply`. finished is false if the host runs, but has yet to get its role.
-func Apply(ctx context.Context, a *session.App, b bundle.Bundle, o Options) (finished bool, err error) {
+func Apply(ctx context.Context, a *session.App, b spec.Bundle, o Options) (finished bool, err error) {
 	j := &join{Options: o, Bundle: b, app: a, source: b.For + ".tar", host: tree{root: "/"}, driven: true}
 	err = j.checked(ctx, func() error { return j.carryOut(ctx) })
 	return !j.waits, err
@@ -75,7 +72,7 @@ func (j *join) findings(ctx context.Context) Findings {
 	for _, s := range j.steps {
 		if s.written() != nil {
 			f.Changes = append(f.Changes, s.Path)
-			f.Trust = f.Trust || strings.HasSuffix(s.Path, "/"+bundle.CA) || strings.HasSuffix(s.Path, "/"+bundle.Key)
+			f.Trust = f.Trust || strings.HasSuffix(s.Path, "/"+spec.CAFile) || strings.HasSuffix(s.Path, "/"+spec.KeyFile)
 		}
 		differences, lines := j.shown(s)
 		for _, line := range lines {
@@ -83,7 +80,7 @@ func (j *join) findings(ctx context.Context) Findings {
 		}
 		for _, d := range differences {
 			f.TakenAway = append(f.TakenAway, d.TakenAway()...)
-			f.Trust = f.Trust || d.Key == "raft.password" || d.Key == document.AcceptedPassword
+			f.Trust = f.Trust || d.Key == "raft.password" || d.Key == spec.AcceptedPassword
 			if name, is := strings.CutPrefix(d.Key, spec.Parameters+"."); is {
 				f.Parameters = append(f.Parameters, name)
 			}
@@ -117,8 +114,8 @@ func (j *join) findings(ctx context.Context) Findings {
 	if len(f.Changes) == 0 && j.isUnfinished() {
 		f.Changes = []string{"finish the last change, which was interrupted or has failed"}
 	}
-	if text, err := nolink.Read(render.TLSDir + "/" + bundle.Cert); err == nil && j.IsMember() {
-		chain, err := authority.Certificates(text)
+	if text, err := nolink.Read(render.TLSDir + "/" + spec.CertFile); err == nil && j.IsMember() {
+		chain, err := spec.Certificates(text)
 		f.Expired = err != nil || chain[0].NotAfter.Before(j.app.Env.Now())
 	}
 	return f

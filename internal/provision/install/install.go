@@ -24,10 +24,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/catalog"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -56,7 +53,7 @@ type Options struct {
 // join is one run.
 type join struct {
 	Options
-	bundle.Bundle
+	spec.Bundle
 	app    *session.App
 	source string
 	host   tree
@@ -119,17 +116,17 @@ func (j *join) checked(ctx context.Context, work func() error) error {
 	return work()
 }
 
-func readBundle(path string) (bundle.Bundle, error) {
+func readBundle(path string) (spec.Bundle, error) {
 	file, err := nolink.Open(path)
 	if err != nil {
-		return bundle.Bundle{}, fmt.Errorf("read the bundle: %w", err)
+		return spec.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
 	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, bundle.MaxSize))
+	text, err := io.ReadAll(io.LimitReader(file, spec.MaxBundleSize))
 	if err != nil {
-		return bundle.Bundle{}, fmt.Errorf("read the bundle: %w", err)
+		return spec.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
-	b, err := bundle.Read(text)
+	b, err := spec.ReadBundle(text)
 	if err != nil {
 		return b, fmt.Errorf("%s %w", path, err)
 	}
@@ -245,7 +242,7 @@ func (j *join) checkMember(ctx context.Context) error {
 }
 
 func (j *join) checkCertificate() error {
-	_, err := authority.Verify(j.Files[bundle.CA], j.Files[bundle.Cert], j.Files[bundle.Key], j.app.Env.Now())
+	_, err := spec.VerifyCert(j.Files[spec.CAFile], j.Files[spec.CertFile], j.Files[spec.KeyFile], j.app.Env.Now())
 	return err
 }
 
@@ -327,7 +324,7 @@ func (j *join) adviseOnEdits() {
 func (j *join) changes(pattern string) bool {
 	keys := regexp.MustCompile(pattern)
 	return slices.ContainsFunc(j.steps, func(s step) bool {
-		return slices.ContainsFunc(s.differences(), func(d document.Difference) bool { return keys.MatchString(d.Key) })
+		return slices.ContainsFunc(s.differences(), func(d spec.Difference) bool { return keys.MatchString(d.Key) })
 	})
 }
 

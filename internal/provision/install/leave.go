@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -56,11 +55,11 @@ func RetireClient(ctx context.Context, name, id string) error {
 	if err != nil || was == nil {
 		return err
 	}
-	j := &join{Bundle: bundle.Bundle{For: spec.Clients, Cluster: was.Cluster}}
+	j := &join{Bundle: spec.Bundle{For: spec.Clients, Cluster: was.Cluster}}
 	if err := systemctl(ctx, "disable", "--now", j.sidecarUnit(), j.poolUnit(), j.unit()); err != nil {
 		return err
 	}
-	dir, authority := render.ClientDir(name), render.ClientFile(name, bundle.CA)
+	dir, authority := render.ClientDir(name), render.ClientFile(name, spec.CAFile)
 	trusted, _ := nolink.Read(authority) // only a member needs it
 	if err := nolink.RemoveAll(dir); err != nil {
 		return err

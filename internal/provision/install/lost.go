@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -51,7 +50,7 @@ func (j *join) notLost(sign string) error {
 // askFormer fails if a former member answers with data, or may do so. askPeers has asked those that are still in the plan.
 func (j *join) askFormer(ctx context.Context) (unclear error) {
 	noted, _ := url.QueryUnescape(j.repository.latest.Annotation[render.MembersAnnotation]) // a backup may lack it
-	addresses := document.Without(slices.Concat(strings.Fields(noted), j.Former), j.restAddresses())
+	addresses := spec.Without(slices.Concat(strings.Fields(noted), j.Former), j.restAddresses())
 	// Its certificate may be from another authority. Nothing secret is sent, and an answer can only cause a refusal.
 	for i, a := range askAll(ctx, &tls.Config{InsecureSkipVerify: true}, addresses) { //nolint:gosec // see above
 		switch {

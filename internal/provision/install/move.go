@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -29,7 +27,7 @@ func formerFile(c spec.Cluster) string { return render.PgBackRestFile(c.Name + "
 const (
 	// formerRepo is the last repository that every release of pgBackRest allows. So the plan's own further ones can stay.
 	formerRepo = "repo4-"
-	formerCA   = render.TLSDir + "/former-" + bundle.S3CA
+	formerCA   = render.TLSDir + "/former-" + spec.S3CAFile
 )
 
 // moves reports whether this run gives a member with data another place for its backups.
@@ -67,7 +65,7 @@ func (j *join) keepFormer() error {
 		}
 		former.Text = nil // the move is taken back, and pgBackRest refuses a repository twice
 	}
-	if ca, err := nolink.Read(j.host.path(render.TLSDir + "/" + bundle.S3CA)); err == nil { // the new one may replace it
+	if ca, err := nolink.Read(j.host.path(render.TLSDir + "/" + spec.S3CAFile)); err == nil { // the new one may replace it
 		if err := j.host.write(render.File{Path: formerCA, Text: ca, Access: render.PostgresGroup}); err != nil {
 			return err
 		}
@@ -79,11 +77,11 @@ func (j *join) keepFormer() error {
 func asFormer(path string, file []byte, c spec.Cluster) []byte {
 	text := "# The former repository gets the WAL too, until `regent apply` has moved the backups.\n[" + c.Stanza() + "]\n" +
 		formerRepo + "retention-full=9999999\n"
-	d, _ := document.Parse(path, file) // pgBackRest's file always parses
+	d, _ := spec.ParseDocument(path, file) // pgBackRest's file always parses
 	for _, key := range slices.Sorted(maps.Keys(d.Values)) {
 		if name, is := strings.CutPrefix(key, spec.PgBackRest+".repo1-"); is && !strings.HasPrefix(name, "retention-") {
 			for _, value := range d.Values[key] {
-				text += formerRepo + name + "=" + strings.Replace(value, render.TLSDir+"/"+bundle.S3CA, formerCA, 1) + "\n"
+				text += formerRepo + name + "=" + strings.Replace(value, render.TLSDir+"/"+spec.S3CAFile, formerCA, 1) + "\n"
 			}
 		}
 	}

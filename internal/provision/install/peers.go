@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/client/restclient"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -123,6 +122,6 @@ func (j *join) listens(ctx context.Context, h spec.Host) bool {
 
 func (j *join) trust() *tls.Config {
 	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(j.Files[bundle.CA])
+	pool.AppendCertsFromPEM(j.Files[spec.CAFile])
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 }

@@ -13,8 +13,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -92,7 +90,7 @@ const (
 //
 // Members that different releases have joined compare these. So the name and the text of a part must never change, and a new part
 // must be empty unless the plan asks for it. The cluster's random ID is the key, so that a reader of reports can't try out passwords.
-func partsOf(b bundle.Bundle, shares bool) map[string]string {
+func partsOf(b spec.Bundle, shares bool) map[string]string {
 	c, values := b.Cluster, map[string][]string{}
 	add := func(part string, texts ...string) {
 		if strings.Join(texts, "") != "" {
@@ -139,11 +137,11 @@ func partsOf(b bundle.Bundle, shares bool) map[string]string {
 		add("pool", "true")
 	}
 	add(partPasswords, passwordsInUse(b)...)
-	add(partAuthority, string(b.Files[bundle.CA]))
-	if root := authority.RootOf(b.Files[bundle.Cert], b.Files[bundle.CA]); root != nil {
+	add(partAuthority, string(b.Files[spec.CAFile]))
+	if root := spec.RootOf(b.Files[spec.CertFile], b.Files[spec.CAFile]); root != nil {
 		add(partAuthority, string(root.RawSubjectPublicKeyInfo))
 	}
-	for _, name := range []string{bundle.S3CA, bundle.StoreCA, bundle.StoreCert} {
+	for _, name := range []string{spec.S3CAFile, spec.StoreCAFile, spec.StoreCertFile} {
 		add(name, string(b.Files[name]))
 	}
 	parts := map[string]string{}
@@ -156,7 +154,7 @@ func partsOf(b bundle.Bundle, shares bool) map[string]string {
 }
 
 // passwordsInUse leaves out those of a store that the cluster doesn't have.
-func passwordsInUse(b bundle.Bundle) []string {
+func passwordsInUse(b spec.Bundle) []string {
 	s := b.Secrets
 	all := []string{s.Application, s.Superuser, s.Replication, s.REST}
 	if _, _, s3 := b.Cluster.Backups.S3(); s3 {

@@ -13,8 +13,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/planned"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -35,7 +33,7 @@ func ownTree(t *testing.T) tree {
 
 // reportAfterJoin notes a member's current bundle on a new host, and reads that as its agent does.
 func reportAfterJoin(t *testing.T, dir, name string, before *joined) (health.Report, *joined) {
-	j := &join{Bundle: orPanic(bundle.Read(orPanic(os.ReadFile(filepath.Join(dir, name+".tar"))))), host: ownTree(t), before: before}
+	j := &join{Bundle: orPanic(spec.ReadBundle(orPanic(os.ReadFile(filepath.Join(dir, name+".tar"))))), host: ownTree(t), before: before}
 	if err := j.notePlan(); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +100,7 @@ func TestAForgottenMemberIsNamedIfItHadToJoin(t *testing.T) {
 func TestOnlyADroppedAuthorityIsNoted(t *testing.T) {
 	var roots [2][]byte
 	for i := range roots {
-		roots[i], _, _ = authority.Create("shop", time.Now())
+		roots[i], _, _ = spec.CreateAuthority("shop", time.Now())
 	}
 	former, next, both := roots[0], roots[1], slices.Concat(roots[0], roots[1])
 	for name, c := range map[string]struct{ found, text, noted []byte }{

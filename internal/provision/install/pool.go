@@ -17,9 +17,9 @@ import (
 
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/provision/authority"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // The minor versions of PgBouncer 1 from which a reload takes a new authority, and protocol-level prepared statements work.
@@ -137,8 +137,8 @@ func (j *join) certifyPool() error {
 	cert, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolCert)) // a new host has neither
 	key, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolKey))
 	now := j.app.Env.Now()
-	if _, err := authority.Verify(cert, cert, key, now); err != nil {
-		if cert, key, err = authority.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
+	if _, err := spec.VerifyCert(cert, cert, key, now); err != nil {
+		if cert, key, err = spec.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
 			return err
 		}
 	}

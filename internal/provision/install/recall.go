@@ -17,10 +17,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr"
@@ -28,7 +26,7 @@ import (
 )
 
 // Recall returns the plan of this member's cluster, as far as the member and the others know it. It warns of what it can't find.
-func Recall(ctx context.Context, a *session.App, cluster string) (b bundle.Bundle, version int, err error) {
+func Recall(ctx context.Context, a *session.App, cluster string) (b spec.Bundle, version int, err error) {
 	if os.Geteuid() != 0 {
 		return b, 0, errors.New("run `regent init --from-member` as root: it reads the member's passwords")
 	}
@@ -51,7 +49,7 @@ func Recall(ctx context.Context, a *session.App, cluster string) (b bundle.Bundl
 		cached = view.Config.Raw
 	}
 	dynamic, _ := spec.TreeOf(cached) // an earlier release has left no record anyway
-	if r, found := applied.In(dynamic, b.Cluster); found {
+	if r, found := plan.AppliedIn(dynamic, b.Cluster); found {
 		b.Cluster, version = withApplied(b.Cluster, r.Cluster()), r.Version
 	}
 	if err != nil {
@@ -86,7 +84,7 @@ func withApplied(own, last spec.Cluster) spec.Cluster {
 }
 
 // recallOwn takes the secrets from the member's files, because the record has none.
-func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
+func recallOwn(t tree, cluster string) (b spec.Bundle, err error) {
 	r, err := readRecord(t)
 	switch {
 	case err != nil:
@@ -96,14 +94,14 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 	case r.Host.Cluster.Name != cluster:
 		return b, fmt.Errorf("this host is a member of %s, not of %s", r.Host.Cluster.Name, cluster)
 	}
-	b = bundle.Bundle{For: r.Host.For, Made: r.Host.Made, Cluster: r.Host.Cluster, Files: map[string][]byte{}}
+	b = spec.Bundle{For: r.Host.For, Made: r.Host.Made, Cluster: r.Host.Cluster, Files: map[string][]byte{}}
 	values, paths := map[string][]string{}, []string{render.MemberFile}
 	if b.Cluster.Backups.To != "" {
 		paths = append(paths, render.PgBackRestFile(cluster))
 	}
 	for _, path := range paths {
 		text, errRead := nolink.Read(t.path(path))
-		d, errParse := document.Parse(path, text)
+		d, errParse := spec.ParseDocument(path, text)
 		if errRead != nil || errParse != nil {
 			return b, fmt.Errorf("read %s: %w\nUse another member", path, errors.Join(errRead, errParse))
 		}
@@ -127,7 +125,7 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 	if b.Cluster.Store() != "raft" {
 		b.Secrets.Raft = rand.Text() // no host has it
 	}
-	for _, name := range []string{bundle.CA, bundle.Cert, bundle.S3CA, bundle.StoreCA, bundle.StoreCert, bundle.StoreKey} {
+	for _, name := range []string{spec.CAFile, spec.CertFile, spec.S3CAFile, spec.StoreCAFile, spec.StoreCertFile, spec.StoreKeyFile} {
 		if path := render.TLSDir + "/" + name; r.Files[path] != nil {
 			if b.Files[name], err = nolink.Read(t.path(path)); err != nil {
 				return b, err
@@ -139,7 +137,7 @@ func recallOwn(t tree, cluster string) (b bundle.Bundle, err error) {
 
 // addOthers completes the description. A member doesn't join again when a host without a vote is added, moved or removed,
 // and its bundle has no other member's settings.
-func addOthers(b *bundle.Bundle, members []events.Member, plannedOn func(events.Member) (render.Planned, error)) (warnings []string) {
+func addOthers(b *spec.Bundle, members []events.Member, plannedOn func(events.Member) (render.Planned, error)) (warnings []string) {
 	c := &b.Cluster
 	for _, h := range c.Members() {
 		if h.Name != b.For && !slices.ContainsFunc(members, func(m events.Member) bool { return string(m.Name) == h.Name }) {

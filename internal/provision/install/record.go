@@ -13,8 +13,6 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -79,7 +77,7 @@ func (r *record) save(t tree) error {
 }
 
 // of returns what was installed in the place that the bundle would take, or nil.
-func (r *record) of(b bundle.Bundle) *joined {
+func (r *record) of(b spec.Bundle) *joined {
 	if b.For == spec.Clients {
 		return r.Clients[b.Cluster.Name]
 	}
@@ -121,7 +119,7 @@ type step struct {
 	hasNew bool
 	// merged is the edited file with the plan's changes, if it has lacked any. edits lead from the plan to that file.
 	merged []byte
-	edits  []document.Difference
+	edits  []spec.Difference
 }
 
 // written is the file's new text, or nil if it stays.
@@ -133,11 +131,11 @@ func (s step) written() []byte {
 }
 
 // differences are those that this run makes to a file that exists.
-func (s step) differences() []document.Difference {
+func (s step) differences() []spec.Difference {
 	if s.found == nil || s.written() == nil {
 		return nil
 	}
-	return document.CompareFiles(s.Path, s.found, s.written())
+	return spec.CompareFiles(s.Path, s.found, s.written())
 }
 
 func checksum(text []byte) string { return fmt.Sprintf("%x", sha256.Sum256(text)) }
@@ -168,8 +166,8 @@ func (r *record) compare(t tree, files []render.File) (steps []step, err error) 
 		s.behind = s.verdict >= edited && s.hasNew
 		steps = append(steps, s)
 	}
-	keepTogether(steps, bundle.Cert, bundle.Key)
-	keepTogether(steps, bundle.StoreCert, bundle.StoreKey)
+	keepTogether(steps, spec.CertFile, spec.KeyFile)
+	keepTogether(steps, spec.StoreCertFile, spec.StoreKeyFile)
 	return steps, err
 }
 

@@ -15,8 +15,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -30,12 +28,12 @@ const rulesWait = 10 * time.Second
 // awaitCertificate waits until the REST API and PostgreSQL serve the bundle's certificate, because a reload reports
 // no failure. Files that were edited may name another one.
 func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
-	const file = render.TLSDir + "/" + bundle.Cert
+	const file = render.TLSDir + "/" + spec.CertFile
 	if j.verdictOn(file) >= edited || c.REST.CertFile != file || c.Postgres.Parameters["ssl_cert_file"] != file {
 		j.app.Errorf("Warning: this member's certificates were set up by hand, so the bundle's certificate may not be in use.\n")
 		return nil
 	}
-	chain, err := authority.Certificates(j.Files[bundle.Cert])
+	chain, err := spec.Certificates(j.Files[spec.CertFile])
 	if err != nil {
 		return err
 	}
@@ -96,8 +94,8 @@ func (j *join) serves(ctx context.Context, what string, port int, postgres bool)
 	if err != nil {
 		return fmt.Errorf("ask %s for its certificate: %w", what, err)
 	}
-	if own, _ := authority.Certificates(j.Files[bundle.Cert]); !own[0].Equal(served.PeerCertificates[0]) { // the caller has parsed it
-		return fmt.Errorf("%s does not serve %s/%s, but a certificate that ends on %s", what, render.TLSDir, bundle.Cert,
+	if own, _ := spec.Certificates(j.Files[spec.CertFile]); !own[0].Equal(served.PeerCertificates[0]) { // the caller has parsed it
+		return fmt.Errorf("%s does not serve %s/%s, but a certificate that ends on %s", what, render.TLSDir, spec.CertFile,
 			served.PeerCertificates[0].NotAfter.Format(time.DateOnly))
 	}
 	return nil

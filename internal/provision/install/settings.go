@@ -13,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -34,7 +33,7 @@ func (j *join) trySettings(ctx context.Context) error {
 			refusal = j.checkPaths(ctx, v)
 		}
 		if refusal != nil {
-			said := strings.ReplaceAll(refusal.Error(), v.Text, document.Hide(v.Key(), v.Text))
+			said := strings.ReplaceAll(refusal.Error(), v.Text, spec.Hide(v.Key(), v.Text))
 			errs = append(errs, v.Refused("is refused on this host: "+said))
 		}
 	}

@@ -10,9 +10,8 @@ import (
 
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -38,7 +37,7 @@ func (j *join) decideSharing(ctx context.Context) {
 		defer cancel()
 		via := &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}
 		dynamic, _ := spec.TreeOf(fetch(ctx, via, "https://"+j.peers.answering[0].At(j.Cluster.Ports.REST)+"/config"))
-		_, f.Shares = applied.In(dynamic, j.Cluster)
+		_, f.Shares = plan.AppliedIn(dynamic, j.Cluster)
 	}
 	if f.Shares && f.First == "" { // stale rules must not come back with it, if the DCS loses its data
 		first := j.withStandby(render.Dynamic(j.Cluster, []string{render.Preload, render.Untracked}, nil))
@@ -50,7 +49,7 @@ func (j *join) decideSharing(ctx context.Context) {
 
 // firstDynamic is that of a cluster which this member creates.
 func (j *join) firstDynamic() spec.Tree {
-	var r applied.Record
+	var r plan.Applied
 	if !j.facts.Statements {
 		r.Without = []string{render.Preload, render.Untracked}
 	}
@@ -68,7 +67,7 @@ func (j *join) withStandby(t spec.Tree) spec.Tree {
 // hasEditedRules reports whether the member's file has other rules than the former plan or this one gives it.
 func (j *join) hasEditedRules() bool {
 	rulesIn := func(text []byte) []string {
-		d, _ := document.Parse(render.MemberFile, text) // a file that can't be merged stays as it is
+		d, _ := spec.ParseDocument(render.MemberFile, text) // a file that can't be merged stays as it is
 		return d.Values[spec.HBA]
 	}
 	text, _ := nolink.Read(j.host.path(render.MemberFile)) // a new host has none
@@ -83,13 +82,13 @@ func (j *join) hasEditedRules() bool {
 }
 
 // isShared reports whether the plan has a key, and the member gets that from the dynamic configuration.
-func (j *join) isShared(d document.Difference) bool {
+func (j *join) isShared(d spec.Difference) bool {
 	return j.facts.Shares && len(d.New) == 0 && (d.Key == spec.HBA || strings.HasPrefix(d.Key, spec.Parameters) && j.Settings().Sets(d.Key))
 }
 
 // shown returns the changes of a file that a user cares about, with a line for the settings that only change their place.
-func (j *join) shown(s step) (all []document.Difference, lines []string) {
-	all = slices.DeleteFunc(s.differences(), func(d document.Difference) bool {
+func (j *join) shown(s step) (all []spec.Difference, lines []string) {
+	all = slices.DeleteFunc(s.differences(), func(d spec.Difference) bool {
 		planned := j.Settings().PostgreSQL.Parameters.Get(strings.TrimPrefix(d.Key, spec.Parameters+"."))
 		return strings.HasPrefix(d.Key, "bootstrap.dcs.") || j.isShared(d) && (d.Key == spec.HBA || slices.Equal(d.Old, []string{planned}))
 	})
@@ -110,7 +109,7 @@ func (j *join) shareByHand(ctx context.Context) error {
 	var lines []string
 	err := ChangeDynamic(ctx, j.app, func(current spec.Tree) (spec.Tree, error) {
 		next, _ := current.Split()
-		r, found := applied.In(current, j.Cluster)
+		r, found := plan.AppliedIn(current, j.Cluster)
 		if j.Made.Before(r.Made) {
 			return nil, nil
 		}

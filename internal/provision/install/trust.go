@@ -13,9 +13,6 @@ import (
 
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -26,10 +23,10 @@ import (
 
 // keepCertificate completes a bundle of the first round with the member's own certificate.
 func (j *join) keepCertificate() error {
-	if j.keeps = j.IsMember() && j.Files[bundle.Cert] == nil; !j.keeps {
+	if j.keeps = j.IsMember() && j.Files[spec.CertFile] == nil; !j.keeps {
 		return nil
 	}
-	for _, name := range []string{bundle.Cert, bundle.Key} {
+	for _, name := range []string{spec.CertFile, spec.KeyFile} {
 		text, err := nolink.Read(j.host.path(render.TLSDir + "/" + name))
 		if err != nil {
 			return fmt.Errorf("%s has no certificate, because the authority is being replaced, and this host has none to keep (%w).\n"+
@@ -42,14 +39,14 @@ func (j *join) keepCertificate() error {
 
 // isKept reports whether the file is the host's and not the bundle's, so that join must not record it as its own.
 func (j *join) isKept(f render.File) bool {
-	return j.keeps && (f.Path == render.TLSDir+"/"+bundle.Cert || f.Path == render.TLSDir+"/"+bundle.Key)
+	return j.keeps && (f.Path == render.TLSDir+"/"+spec.CertFile || f.Path == render.TLSDir+"/"+spec.KeyFile)
 }
 
 // checkTrust refuses a change of the authorities or of the store's passwords for which another host is not ready.
 func (j *join) checkTrust(ctx context.Context) error {
 	lost := j.lostToAuthority(ctx)
 	if j.changes(`^(raft\.password|regent\.raft\.accept_password)$`) {
-		lost = append(lost, document.Without(j.voters.now, j.voters.next)...)
+		lost = append(lost, spec.Without(j.voters.now, j.voters.next)...)
 		for _, h := range j.Cluster.Hosts {
 			if !j.driven && h.Name != j.For && j.voters.asked && !slices.Contains(slices.Concat(j.voters.now, j.voters.next), h.Name) {
 				j.app.Errorf("Warning: the store's server on %s does not answer, so its passwords were not checked. Join there too.\n", h.Name)
@@ -131,9 +128,9 @@ func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 			text = s.Text
 		}
 		switch s.Path {
-		case render.ClientDir(j.Cluster.Name) + "/" + bundle.CA, render.TLSDir + "/" + bundle.CA: // a member has both, in this order
+		case render.ClientDir(j.Cluster.Name) + "/" + spec.CAFile, render.TLSDir + "/" + spec.CAFile: // a member has both, in this order
 			now.roots, next.roots = s.found, text
-		case render.TLSDir + "/" + bundle.Cert:
+		case render.TLSDir + "/" + spec.CertFile:
 			now.cert, next.cert = s.found, text
 		}
 	}
@@ -152,7 +149,7 @@ func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 	return lost
 }
 
-func (c credentials) root() *x509.Certificate { return authority.RootOf(c.cert, c.roots) }
+func (c credentials) root() *x509.Certificate { return spec.RootOf(c.cert, c.roots) }
 
 // otherServers returns the addresses of PostgreSQL on the other members, and in the cluster that this one may follow.
 func (j *join) otherServers() map[string]string {
@@ -184,12 +181,12 @@ func askServer(ctx context.Context, address string) (p server, err error) {
 			return &tls.Certificate{}, nil
 		},
 	})
-	p.cert = authority.Encode(state.PeerCertificates...)
+	p.cert = spec.EncodePEM(state.PeerCertificates...)
 	return p, err
 }
 
 func (p server) worksWith(c credentials) bool {
 	own := c.root()
 	accepts := own == nil || slices.ContainsFunc(p.accepted, func(subject []byte) bool { return bytes.Equal(subject, own.RawSubject) })
-	return accepts && authority.RootOf(p.cert, c.roots) != nil
+	return accepts && spec.RootOf(p.cert, c.roots) != nil
 }

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -55,7 +54,7 @@ func TestAMemberJoinsAFilledRepositoryOnlyIfItsClusterArchivesThere(t *testing.T
 			other.Close()
 		}
 		j.Cluster.Hosts, j.Cluster.Ports.REST = []spec.Host{{Name: "pg2", Address: "127.0.0.1"}}, other.Listener.Addr().(*net.TCPAddr).Port
-		j.Files = map[string][]byte{bundle.CA: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: other.Certificate().Raw})}
+		j.Files = map[string][]byte{spec.CAFile: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: other.Certificate().Raw})}
 		if err := j.checkUse(t.Context()); (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), "already has backups") {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -10,10 +10,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/install"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/remote"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -123,7 +122,7 @@ type Identity struct {
 	Host      spec.Host
 	ClusterID string
 	HasData   bool
-	Seen      applied.Host
+	Seen      plan.AppliedHost
 }
 
 // State is the cluster as its DCS has it.
@@ -164,9 +163,9 @@ func Serve(ctx context.Context, a *session.App) error {
 }
 
 func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err error) {
-	var b bundle.Bundle
+	var b spec.Bundle
 	if r.Bundle != nil {
-		if b, err = bundle.Read(r.Bundle); err != nil {
+		if b, err = spec.ReadBundle(r.Bundle); err != nil {
 			return reply, fmt.Errorf("the bundle %w", err)
 		}
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -35,13 +34,13 @@ func clients(ctx context.Context, ofAgents bool) ([]string, error) {
 	return strings.Fields(said), err
 }
 
-func passwordsOf(b bundle.Bundle) map[string]string {
+func passwordsOf(b spec.Bundle) map[string]string {
 	s := b.Secrets
 	return map[string]string{spec.Superuser: s.Superuser, spec.Replication: s.Replication, b.Cluster.Creation.User: s.Application}
 }
 
 // comparePasswords leaves out a role that has been dropped.
-func comparePasswords(ctx context.Context, b bundle.Bundle) (differ, unknown []string, err error) {
+func comparePasswords(ctx context.Context, b spec.Bundle) (differ, unknown []string, err error) {
 	passwords := passwordsOf(b)
 	for _, role := range slices.Sorted(maps.Keys(passwords)) {
 		stored, err := ask(ctx, "SELECT COALESCE((SELECT COALESCE(rolpassword, 'none') FROM pg_authid WHERE rolname = "+
@@ -60,7 +59,7 @@ func comparePasswords(ctx context.Context, b bundle.Bundle) (differ, unknown []s
 }
 
 // setPasswords changes all in one transaction.
-func setPasswords(ctx context.Context, b bundle.Bundle, roles []string) (err error) {
+func setPasswords(ctx context.Context, b spec.Bundle, roles []string) (err error) {
 	var sql strings.Builder
 	for _, role := range roles {
 		password := passwordsOf(b)[role]

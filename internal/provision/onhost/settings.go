@@ -17,7 +17,6 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
@@ -107,7 +106,7 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 	s.compareParameters(found, wanted, dynamic)
 	for _, number := range found.BadRules {
 		if lines := strings.Split(found.Rules, "\n"); number > 0 && number <= len(lines) {
-			s.Refusal = "PostgreSQL refuses this rule: " + document.Hide(spec.HBA, lines[number-1])
+			s.Refusal = "PostgreSQL refuses this rule: " + spec.Hide(spec.HBA, lines[number-1])
 		}
 	}
 	byRole := slices.ContainsFunc(dynamic.Keys(), func(key string) bool { return strings.HasPrefix(key, spec.HBA+"_") })

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/tlsconf"
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -31,7 +29,7 @@ type certifier struct {
 	dir       *directory
 	request   Request
 	cluster   spec.Cluster
-	authority authority.Authority
+	authority spec.Authority
 	rotation  rotation
 	// keyDir has the authority's key, unless the description names a file.
 	keyDir  *directory
@@ -52,7 +50,7 @@ func newCertifier(dir *directory, r Request, c *spec.Cluster, turn rotation, f *
 	if err != nil {
 		return nil, err
 	}
-	a, err := authority.Read(text, r.Now)
+	a, err := spec.ReadAuthority(text, r.Now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
@@ -88,11 +86,11 @@ func authorityText(dir *directory, r Request, renews bool, turn rotation) (text 
 		return text, r.CACert, err
 	case dir.exists:
 		text, err = dir.need(caCert)
-		if isFormer := authority.RootOf(text, []byte(turn.Root)) != nil; !renews || !isFormer {
+		if isFormer := spec.RootOf(text, []byte(turn.Root)) != nil; !renews || !isFormer {
 			return text, dir.file(caCert), err
 		}
 	}
-	text, key, err := authority.Create("Authority of the cluster "+r.Name[:min(len(r.Name), 32)], r.Now)
+	text, key, err := spec.CreateAuthority("Authority of the cluster "+r.Name[:min(len(r.Name), 32)], r.Now)
 	dir.write(caKey, key)
 	return text, caCert, err
 }
@@ -131,11 +129,12 @@ func (c *certifier) loadShared() error {
 		name, flag, needs string
 		used              bool
 	}{
-		{bundle.S3CA, "--s3-ca", "--backups s3://BUCKET/PATH", s3}, {bundle.StoreCA, "--dcs-ca", needsTLS, secure},
-		{bundle.StoreCert, "--dcs-cert", needsTLS, secure}, {bundle.StoreKey, "--dcs-key", needsTLS, secure},
+		{spec.S3CAFile, "--s3-ca", "--backups s3://BUCKET/PATH", s3}, {spec.StoreCAFile, "--dcs-ca", needsTLS, secure},
+		{spec.StoreCertFile, "--dcs-cert", needsTLS, secure}, {spec.StoreKeyFile, "--dcs-key", needsTLS, secure},
 	} {
 		source := c.request.Files[f.name]
-		if own, _ := c.dir.read(certificatesDir + f.name); own == nil && source == "" && f.name == bundle.S3CA && c.cluster.Backups.Stanza != "" {
+		if own, _ := c.dir.read(certificatesDir + f.name); own == nil && source == "" && f.name == spec.S3CAFile &&
+			c.cluster.Backups.Stanza != "" {
 			if text, _ := c.keyDir.read(certificatesDir + f.name); text != nil { // a shared repository has the same authority
 				c.shared[f.name] = text
 			}
@@ -144,7 +143,7 @@ func (c *certifier) loadShared() error {
 			return fmt.Errorf("%s needs %s", f.flag, f.needs)
 		}
 		if source != "" {
-			text, err := readPEM(source, f.name == bundle.StoreKey)
+			text, err := readPEM(source, f.name == spec.StoreKeyFile)
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", f.flag, source, err)
 			}
@@ -158,7 +157,7 @@ func (c *certifier) loadShared() error {
 			c.shared[f.name] = text
 		}
 	}
-	if cert, key := c.shared[bundle.StoreCert], c.shared[bundle.StoreKey]; cert != nil || key != nil {
+	if cert, key := c.shared[spec.StoreCertFile], c.shared[spec.StoreKeyFile]; cert != nil || key != nil {
 		if _, err := tls.X509KeyPair(cert, key); err != nil {
 			return fmt.Errorf("--dcs-cert and --dcs-key must be a certificate and its unencrypted key: %w", err)
 		}
@@ -169,20 +168,20 @@ func (c *certifier) loadShared() error {
 // readPEM leaves out any key that a certificate's file has, because an authority's key must reach no host.
 func readPEM(path string, isKey bool) ([]byte, error) {
 	text, err := nolink.Read(path)
-	if err == nil && len(text) > bundle.MaxSize/8 {
+	if err == nil && len(text) > spec.MaxBundleSize/8 {
 		err = errors.New("it is too large")
 	}
 	if err != nil || isKey {
 		return text, err
 	}
-	all, err := authority.Certificates(text)
-	return authority.Encode(all...), err
+	all, err := spec.Certificates(text)
+	return spec.EncodePEM(all...), err
 }
 
 // filesFor returns the files of a bundle. A member keeps its certificate while that fits, and its key as long as the
 // authority: so a renewal replaces one file, and no restart can find a certificate beside the wrong key.
-func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
-	files := map[string][]byte{bundle.CA: c.rotation.trusted(c.authority)}
+func (c *certifier) filesFor(b spec.Bundle) (map[string][]byte, error) {
+	files := map[string][]byte{spec.CAFile: c.rotation.trusted(c.authority)}
 	if !b.IsMember() {
 		return files, nil
 	}
@@ -192,7 +191,7 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	}
 	h, now := b.Host(), c.request.Now
 	keyFile, certFile := certificatesDir+h.Name+hostKey, certificatesDir+h.Name+hostCert
-	r := authority.Request{Subject: h.Name, Names: append([]string{h.Address, "localhost", "127.0.0.1", "::1"}, c.cluster.Names...)}
+	r := spec.CertRequest{Subject: h.Name, Names: append([]string{h.Address, "localhost", "127.0.0.1", "::1"}, c.cluster.Names...)}
 	if spec.IsDNSName(h.Name) {
 		r.Names = append(r.Names, h.Name)
 	}
@@ -200,8 +199,8 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	if err == nil {
 		r.Key, err = c.dir.read(keyFile)
 	}
-	if ofFormer := cert != nil && authority.RootOf(cert, c.authority.Root()) == nil; err == nil && (r.Key == nil || ofFormer) {
-		r.Key, err = authority.NewKey()
+	if ofFormer := cert != nil && spec.RootOf(cert, c.authority.Root()) == nil; err == nil && (r.Key == nil || ofFormer) {
+		r.Key, err = spec.NewKey()
 	}
 	if err == nil && (c.request.Renew || !c.authority.Fits(cert, r, now)) {
 		var signer crypto.PrivateKey
@@ -214,9 +213,9 @@ func (c *certifier) filesFor(b bundle.Bundle) (map[string][]byte, error) {
 	}
 	c.dir.write(keyFile, r.Key)
 	c.dir.write(certFile, cert)
-	if chain, _ := authority.Certificates(cert); c.expires.IsZero() || chain[0].NotAfter.Before(c.expires) { // it was just verified
+	if chain, _ := spec.Certificates(cert); c.expires.IsZero() || chain[0].NotAfter.Before(c.expires) { // it was just verified
 		c.expires = chain[0].NotAfter
 	}
-	files[bundle.Cert], files[bundle.Key] = cert, r.Key
+	files[spec.CertFile], files[spec.KeyFile] = cert, r.Key
 	return files, nil
 }

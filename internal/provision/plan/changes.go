@@ -12,8 +12,6 @@ import (
 
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -24,10 +22,10 @@ type Change struct {
 }
 
 // note adds what differs between two bundles of a host, and reports whether anything does.
-func (r *Result) note(old, now bundle.Bundle) bool {
-	if now.Files[bundle.Cert] == nil { // the host keeps its certificate
-		delete(old.Files, bundle.Cert)
-		delete(old.Files, bundle.Key)
+func (r *Result) note(old, now spec.Bundle) bool {
+	if now.Files[spec.CertFile] == nil { // the host keeps its certificate
+		delete(old.Files, spec.CertFile)
+		delete(old.Files, spec.KeyFile)
 	}
 	before, errOld := render.Files(old, factsToCompare(old.Cluster, now.Cluster), "/")
 	after, errNow := render.Files(now, factsToCompare(old.Cluster, now.Cluster), "/")
@@ -54,7 +52,7 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 		if texts[f.Path] == nil && strings.HasSuffix(f.Path, ".ini") { // all of a new pool's settings would be listed
 			continue
 		}
-		for _, d := range document.CompareFiles(f.Path, texts[f.Path], f.Text) {
+		for _, d := range spec.CompareFiles(f.Path, texts[f.Path], f.Text) {
 			d.Old, d.New = shown(old, d.Key, d.Old), shown(now, d.Key, d.New)
 			for _, line := range d.Lines() {
 				c.Lines = append(c.Lines, "  "+line)
@@ -66,7 +64,7 @@ func (r *Result) note(old, now bundle.Bundle) bool {
 	for _, path := range slices.Sorted(maps.Keys(texts)) {
 		c.Lines, c.TakenAway = append(c.Lines, path+" is no longer planned"), append(c.TakenAway, path)
 	}
-	for _, name := range document.Without(old.Cluster.Names, now.Cluster.Names) {
+	for _, name := range spec.Without(old.Cluster.Names, now.Cluster.Names) {
 		if now.IsMember() {
 			c.TakenAway = append(c.TakenAway, "the name "+name+" in the certificate")
 		}
@@ -102,7 +100,7 @@ func checkDynamic(c spec.Cluster) (err error) {
 		switch text := c.Dynamic.Text(key); {
 		case strings.HasPrefix(key, spec.HBA):
 			err = errors.Join(err, fmt.Errorf("%s: dynamic.%s would replace the plan's rules: use %s", clusterFile, key, spec.HBA))
-		case document.Hide("", text) != text || isParameter && !render.IsShared(spec.Value{Name: name[2], Text: text}):
+		case spec.Hide("", text) != text || isParameter && !render.IsShared(spec.Value{Name: name[2], Text: text}):
 			err = errors.Join(err, fmt.Errorf("%s: dynamic.%s may hold a secret, and anybody can read the dynamic configuration", clusterFile, key))
 		}
 	}
@@ -125,7 +123,7 @@ func factsToCompare(old, now spec.Cluster) (f render.Facts) {
 }
 
 // shown replaces a default that only the host knows.
-func shown(b bundle.Bundle, key string, values []string) []string {
+func shown(b spec.Bundle, key string, values []string) []string {
 	if len(values) > 0 && render.Sized(key) && !b.Settings().Sets(key) {
 		return []string{"(sized for the host)"}
 	}
@@ -133,7 +131,7 @@ func shown(b bundle.Bundle, key string, values []string) []string {
 }
 
 // checkAsAgent refuses a setting that has no effect, or on which the member's agent would remark.
-func checkAsAgent(b bundle.Bundle) error {
+func checkAsAgent(b spec.Bundle) error {
 	settings := b.Settings().All()
 	if len(settings) == 0 {
 		return nil

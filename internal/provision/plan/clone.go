@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -51,10 +49,10 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 		c.Catalog = f.cluster.Catalog
 		c.Databases = slices.Clone(c.Databases)
 		for i, d := range c.Databases { // the original's jobs may reach other servers
-			c.Databases[i].Extensions = document.Without(d.Extensions, []string{"pg_cron"})
+			c.Databases[i].Extensions = spec.Without(d.Extensions, []string{"pg_cron"})
 		}
 	}
-	s3CA, err := f.dir.read(certificatesDir + bundle.S3CA)
+	s3CA, err := f.dir.read(certificatesDir + spec.S3CAFile)
 	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())
 }
 
@@ -92,13 +90,13 @@ func (o *original) checkApart(c spec.Cluster) error {
 }
 
 // addTo gives a member's bundle the original's first repository.
-func (o *original) addTo(b *bundle.Bundle) {
+func (o *original) addTo(b *spec.Bundle) {
 	if b.Cluster.CloneOf == nil || !b.IsMember() {
 		return
 	}
 	theirs, s := o.cluster.Backups, o.secrets
 	other := func(v spec.Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }
-	b.Original = &bundle.Original{
+	b.Original = &spec.Original{
 		Backups: spec.Backups{
 			To: theirs.To, Endpoint: theirs.Endpoint, Region: theirs.Region, Encrypted: theirs.Encrypted, Stanza: o.cluster.Stanza(),
 		},
@@ -106,6 +104,6 @@ func (o *original) addTo(b *bundle.Bundle) {
 		Secrets:    spec.Secrets{BackupKey: s.BackupKey, S3KeyID: s.S3KeyID, S3Key: s.S3Key},
 	}
 	if o.s3CA != nil {
-		b.Files[bundle.OriginalCA] = o.s3CA
+		b.Files[spec.OriginalCAFile] = o.s3CA
 	}
 }

@@ -5,9 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -40,19 +37,19 @@ type Pending struct {
 
 // Leaver is a host that has left the plan. An application's or Prometheus's has its destination as its name.
 type Leaver struct {
-	Name         string `yaml:"name"`
-	Client       bool   `yaml:"client,omitempty"`
-	applied.Host `yaml:",inline"`
+	Name        string `yaml:"name"`
+	Client      bool   `yaml:"client,omitempty"`
+	AppliedHost `yaml:",inline"`
 }
 
 // Is reports whether both are the same host.
 func (l Leaver) Is(other Leaver) bool {
-	return l.Name == other.Name && l.Client == other.Client && len(document.Without(other.Addresses, l.Addresses)) == 0
+	return l.Name == other.Name && l.Client == other.Client && len(spec.Without(other.Addresses, l.Addresses)) == 0
 }
 
 func (p Pending) shutOut(c *spec.Cluster) {
 	for _, h := range p.ShutOut {
-		c.ShutOut = slices.Concat(c.ShutOut, document.Without(h.Addresses, c.ShutOut))
+		c.ShutOut = slices.Concat(c.ShutOut, spec.Without(h.Addresses, c.ShutOut))
 	}
 }
 
@@ -87,7 +84,7 @@ func notePending(dir *directory, r Request, out *Result, described []spec.Host, 
 		return p, err
 	}
 	text, _ := dir.read(spec.Clients + ".tar") // without it, the members' files still tell
-	if b, err := bundle.Read(text); err == nil && b.Secrets.Application != s.Application {
+	if b, err := spec.ReadBundle(text); err == nil && b.Secrets.Application != s.Application {
 		p.ApplicationPassword = true
 	}
 	p.TakeoverAfter = false

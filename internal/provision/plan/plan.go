@@ -24,7 +24,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -153,7 +152,7 @@ func Prepare(r Request) (*Draft, error) {
 func (d *Draft) packAll(r Request, secrets spec.Secrets, certs *certifier, original *original) (err error) {
 	dir, out := d.dir, &d.Result
 	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
-		b := bundle.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
+		b := spec.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
 		b.Secrets = secretsFor(b, secrets)
 		if b.Files, err = certs.filesFor(b); err != nil {
 			return err
@@ -253,7 +252,7 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 // lastPlanned is the description before any edits of its file, as far as a bundle tells.
 func lastPlanned(dir *directory, c spec.Cluster) spec.Cluster {
 	text, _ := dir.read(spec.Clients + ".tar") // pack makes it again
-	if b, err := bundle.Read(text); err == nil {
+	if b, err := spec.ReadBundle(text); err == nil {
 		return b.Cluster
 	}
 	return c
@@ -314,10 +313,10 @@ func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ boo
 
 // pack makes a host's bundle, unless the existing one has the same content. A new one is always later than the old.
 // It reports whether the host has to join again.
-func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
+func (r *Result) pack(dir *directory, b spec.Bundle, now time.Time) bool {
 	name := b.For + ".tar"
 	text, _ := dir.read(name) // a missing or damaged bundle is made again
-	old, err := bundle.Read(text)
+	old, err := spec.ReadBundle(text)
 	b.Made = old.Made
 	defer func() {
 		if b.IsMember() && b.Made.After(r.Made) {
@@ -340,7 +339,7 @@ func (r *Result) pack(dir *directory, b bundle.Bundle, now time.Time) bool {
 // packMonitoring derives that bundle from the clients', so that both have the same time.
 func packMonitoring(dir *directory) []byte {
 	text, _ := dir.read(spec.Clients + ".tar") // pack has checked or made it
-	b, err := bundle.Read(text)
+	b, err := spec.ReadBundle(text)
 	b.Secrets = spec.Secrets{}
 	if _, taken := b.Cluster.Host(spec.Monitoring); err == nil && !taken {
 		dir.write(spec.Monitoring+".tar", b.Tar())

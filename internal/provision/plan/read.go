@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -74,7 +73,7 @@ func checkWords(dir *directory) (err error) {
 func linesOf(dir *directory, name string) (lines []int, err error) {
 	var c spec.Cluster
 	err = dir.decode(clusterFile, &c)
-	for _, v := range (bundle.Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
+	for _, v := range (spec.Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
 		lines = append(lines, v.Line)
 	}
 	return lines, err

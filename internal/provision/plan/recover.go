@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/bundle"
+	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // Recover makes a lost directory again from what a member has. It lacks the authority's key, the members' keys and the
 // bundles, which a rotation then makes on another computer. So no member ever has the new authority's key.
-func Recover(path string, b bundle.Bundle, number int) error {
+func Recover(path string, b spec.Bundle, number int) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err
@@ -19,14 +18,14 @@ func Recover(path string, b bundle.Bundle, number int) error {
 	if dir.exists {
 		return fmt.Errorf("%s has a cluster already: move it away, or give another --dir", path)
 	}
-	root := authority.RootOf(b.Files[bundle.Cert], b.Files[bundle.CA])
+	root := spec.RootOf(b.Files[spec.CertFile], b.Files[spec.CAFile])
 	if root == nil {
 		return fmt.Errorf("the certificate of %s is not from an authority that it trusts: use another member", b.For)
 	}
-	chain, _ := authority.Certificates(b.Files[bundle.Cert]) // RootOf has parsed it
+	chain, _ := spec.Certificates(b.Files[spec.CertFile]) // RootOf has parsed it
 	dir.put(secretsFile, secretsComment, b.Secrets)
-	dir.write(caCert, authority.Encode(append(chain[1:], root)...))
-	for _, name := range []string{bundle.S3CA, bundle.StoreCA, bundle.StoreCert, bundle.StoreKey} {
+	dir.write(caCert, spec.EncodePEM(append(chain[1:], root)...))
+	for _, name := range []string{spec.S3CAFile, spec.StoreCAFile, spec.StoreCertFile, spec.StoreKeyFile} {
 		dir.write(certificatesDir+name, b.Files[name])
 	}
 	b.Cluster.CloneOf = nil

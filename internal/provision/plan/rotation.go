@@ -4,7 +4,6 @@ import (
 	"crypto/rand"
 	"fmt"
 
-	"github.com/pgregent/regent/internal/provision/authority"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -51,7 +50,7 @@ func readRotation(dir *directory) (r rotation, err error) {
 	if err := dir.decode(rotationFile, &r); err != nil {
 		return r, err
 	}
-	_, err = authority.Certificates([]byte(r.Root))
+	_, err = spec.Certificates([]byte(r.Root))
 	if err != nil || r.Round < RoundTrust || r.Round > RoundDrop || r.Raft == "" || r.REST == "" {
 		return r, fmt.Errorf("%s is damaged: restore it from your copy of the directory", dir.file(rotationFile))
 	}
@@ -75,11 +74,11 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 		if err != nil {
 			return r, 0, err
 		}
-		chain, err := authority.Certificates(text)
+		chain, err := spec.Certificates(text)
 		if err != nil {
 			return r, 0, fmt.Errorf("%s: %w", dir.file(caCert), err)
 		}
-		r, was = rotation{RoundTrust, string(authority.Encode(chain[len(chain)-1])), s.Raft, s.REST, request.ShutsOut}, 0
+		r, was = rotation{RoundTrust, string(spec.EncodePEM(chain[len(chain)-1])), s.Raft, s.REST, request.ShutsOut}, 0
 	case request.Rotate > r.Round+1:
 		return r, 0, fmt.Errorf("--rotate %d would cut hosts off. First give --rotate %d, and join on all hosts", request.Rotate, r.Round+1)
 	default:
@@ -112,7 +111,7 @@ func (r rotation) inUse(s spec.Secrets) spec.Secrets {
 }
 
 // trusted returns the roots that hosts have in this round.
-func (r rotation) trusted(a authority.Authority) []byte {
+func (r rotation) trusted(a spec.Authority) []byte {
 	if !r.underWay() || a.SameRoot([]byte(r.Root)) {
 		return a.Root()
 	}

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/authority"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -121,7 +119,7 @@ func (f *first) shareCatalog(dir *directory, c *spec.Cluster) error {
 			f.dir.file(clusterFile), dir.file(clusterFile))
 	}
 	c.Catalog = f.cluster.Catalog
-	if len(document.Without(c.FurtherUsers(), slices.Collect(maps.Keys(f.secrets.Users)))) > 0 {
+	if len(spec.Without(c.FurtherUsers(), slices.Collect(maps.Keys(f.secrets.Users)))) > 0 {
 		return fmt.Errorf("the users in %s have changed: first run `regent apply %s`", f.dir.file(clusterFile), f.cluster.Name)
 	}
 	return c.Check()
@@ -144,7 +142,7 @@ func (f *first) checkSameTrust(dir *directory, c spec.Cluster, own spec.Secrets)
 	}
 	ours, errOurs := dir.need(caCert)
 	theirs, errTheirs := f.dir.need(caCert)
-	if err := errors.Join(errOurs, errTheirs); err != nil || authority.RootOf(ours, append(theirs, f.rotation.Root...)) != nil {
+	if err := errors.Join(errOurs, errTheirs); err != nil || spec.RootOf(ours, append(theirs, f.rotation.Root...)) != nil {
 		return err
 	}
 	return fmt.Errorf("%s has a cluster with another authority than %s: plan the standby cluster in a new directory", dir.path, f.cluster.Name)

@@ -7,8 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -37,7 +35,7 @@ func completeUsers(out *Result, r Request, stored *spec.Secrets) error {
 
 // ofPlanned leaves out the users that the description lacks, and names them.
 func ofPlanned(c spec.Cluster, s spec.Secrets) (_ spec.Secrets, others []string) {
-	others = document.Without(slices.Sorted(maps.Keys(s.Users)), c.FurtherUsers())
+	others = spec.Without(slices.Sorted(maps.Keys(s.Users)), c.FurtherUsers())
 	s.Users = maps.Clone(s.Users)
 	for _, name := range others {
 		delete(s.Users, name)
@@ -45,7 +43,7 @@ func ofPlanned(c spec.Cluster, s spec.Secrets) (_ spec.Secrets, others []string)
 	return s, others
 }
 
-func secretsFor(b bundle.Bundle, all spec.Secrets) spec.Secrets {
+func secretsFor(b spec.Bundle, all spec.Secrets) spec.Secrets {
 	switch {
 	case b.IsMember():
 		if !b.Cluster.Backups.Encrypted {

@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/applied"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -65,7 +63,7 @@ func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error
 	}
 	c.Hosts = nil
 	for prefix, value := range map[string]any{"": c, secretsFile + "'s ": s} {
-		d, _ := document.Parse(clusterFile, spec.Encode("", value)) // it was just encoded
+		d, _ := spec.ParseDocument(clusterFile, spec.Encode("", value)) // it was just encoded
 		for key, texts := range d.Values {
 			add(prefix+key, texts)
 		}
@@ -91,7 +89,7 @@ func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error
 func (l Lineage) Version() int { return max(l.described.Version, l.secret.Version) }
 
 // Check refuses a plan that lacks a change which the cluster has got from another copy of the directory.
-func (l Lineage) Check(r applied.Record) error {
+func (l Lineage) Check(r Applied) error {
 	lacks := r.Lacks(l.Digests, func(part string) int {
 		switch {
 		case part == rotationFile && !l.rotates:
@@ -123,7 +121,7 @@ func (l Lineage) Check(r applied.Record) error {
 }
 
 // NoteVersion is called when the cluster has the directory's plan as that record's version.
-func NoteVersion(path string, r applied.Record) error {
+func NoteVersion(path string, r Applied) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err

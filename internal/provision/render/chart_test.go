@@ -8,7 +8,6 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -22,7 +21,7 @@ const (
 
 // A chart can read only its own files, and not even its values.yaml. So it has generated copies of what it shares.
 func TestTheChartSharesTheRecipesOfInit(t *testing.T) {
-	files, err := Files(bundle.Bundle{For: "m", Cluster: spec.Cluster{
+	files, err := Files(spec.Bundle{For: "m", Cluster: spec.Cluster{
 		Name: "STANZA", Hosts: []spec.Host{{Name: "m"}}, Backups: spec.Backups{To: "s3://bucket"},
 		Creation: spec.Creation{Database: "database", User: "user"},
 	}}, Facts{}, "/")

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -58,7 +57,7 @@ type login struct {
 }
 
 func toMembers(c spec.Cluster, password string) login {
-	l := login{Cluster: c, password: password, port: c.Ports.Postgres, root: bundle.CA}
+	l := login{Cluster: c, password: password, port: c.Ports.Postgres, root: spec.CAFile}
 	for _, h := range c.Members() {
 		l.hosts = append(l.hosts, h.Address)
 	}
@@ -141,7 +140,7 @@ func (v view) urisIn(dir, password string) []File {
 	}
 	direct := func(suffix string) { add(suffix, toMembers(v.Cluster, password), libpqFailover, jdbcFailover) }
 	if v.Router > 0 {
-		direct = func(suffix string) { add(suffix, local(int(v.Router), bundle.CA), "", jdbcRouted) }
+		direct = func(suffix string) { add(suffix, local(int(v.Router), spec.CAFile), "", jdbcRouted) }
 	}
 	switch {
 	case !HasPool(v.Bundle):
@@ -152,7 +151,7 @@ func (v view) urisIn(dir, password string) []File {
 		add("", local(v.Cluster.PoolAt(), PoolCert), "", jdbcUnprepared)
 	}
 	if v.Router > 0 {
-		add("-reads", local(int(v.Router)+1, bundle.CA), "", jdbcRouted)
+		add("-reads", local(int(v.Router)+1, spec.CAFile), "", jdbcRouted)
 	}
 	if HasPool(v.Bundle) || v.Direct {
 		direct("-direct")

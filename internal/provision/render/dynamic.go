@@ -10,7 +10,6 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/document"
 	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -29,12 +28,12 @@ var harmless = regexp.MustCompile(`^([^.]+|(auto_explain|auth_delay|cron|pg_part
 // IsShared reports whether a parameter for all members goes into the dynamic configuration. Anybody can read that.
 func IsShared(v spec.Value) bool {
 	name := strings.ToLower(v.Name)
-	return harmless.MatchString(name) && !strings.HasSuffix(name, "_command") && document.Hide(name, v.Text) == v.Text
+	return harmless.MatchString(name) && !strings.HasSuffix(name, "_command") && spec.Hide(name, v.Text) == v.Text
 }
 
 // SharesRules reports whether the rules for all members go there.
 func SharesRules(c spec.Cluster) bool {
-	return !slices.ContainsFunc(c.PostgreSQL.HBA, func(v spec.Value) bool { return document.Hide(spec.HBA, v.Text) != v.Text })
+	return !slices.ContainsFunc(c.PostgreSQL.HBA, func(v spec.Value) bool { return spec.Hide(spec.HBA, v.Text) != v.Text })
 }
 
 // Public returns the description without the settings that stay in the hosts' files.
@@ -116,7 +115,7 @@ func Dynamic(c spec.Cluster, without, keep []string) spec.Tree {
 // Differences returns indented lines that lead from one dynamic configuration to another, and what goes without a replacement.
 func Differences(old, now spec.Tree) (lines, takenAway []string) {
 	for _, key := range old.Keys(now) {
-		d := (document.Difference{Key: key, Old: old.Texts(key), New: now.Texts(key)})
+		d := (spec.Difference{Key: key, Old: old.Texts(key), New: now.Texts(key)})
 		if !old.Same(now, key) {
 			for _, line := range d.Lines() {
 				lines = append(lines, "  "+line)

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
@@ -23,7 +22,7 @@ const (
 var SidecarKeys = []string{"regent.sidecar_password", "ctl.authentication.password"}
 
 // HasPool reports whether the bundle's host runs a pool.
-func HasPool(b bundle.Bundle) bool { return b.Cluster.Pool && b.Host().Name == "" && !b.OnlyMonitors() }
+func HasPool(b spec.Bundle) bool { return b.Cluster.Pool && b.Host().Name == "" && !b.OnlyMonitors() }
 
 // SidecarPassword follows from the application's at first. So whoever has lost that one has lost this one too.
 func (v view) SidecarPassword() string {

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"text/template"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
+	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -126,7 +126,7 @@ type File struct {
 }
 
 // Files returns all files of the bundle's host. They refer to each other below root, which is "/" except for a trial.
-func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
+func Files(b spec.Bundle, facts Facts, root string) ([]File, error) {
 	v := newView()
 	v.Bundle, v.Facts, v.Host, v.Own, v.root = b, facts, b.Host(), b.Settings(), root
 	v.Clones = v.Clones && b.Original != nil
@@ -143,7 +143,7 @@ func Files(b bundle.Bundle, facts Facts, root string) ([]File, error) {
 		add(WitnessFile, "witness.yml", PostgresGroup)
 		return files, err
 	}
-	files = append(files, File{v.ClientFile(bundle.CA), b.Files[bundle.CA], Everybody})
+	files = append(files, File{v.ClientFile(spec.CAFile), b.Files[spec.CAFile], Everybody})
 	if !b.IsMember() {
 		if !b.OnlyMonitors() {
 			files = append(files, v.uris()...)
@@ -188,7 +188,7 @@ var parsed = sync.OnceValue(func() *template.Template {
 	}).ParseFS(templates, "*.tmpl"))
 })
 
-func certificates(b bundle.Bundle) (files []File) {
+func certificates(b spec.Bundle) (files []File) {
 	for _, name := range slices.Sorted(maps.Keys(b.Files)) {
 		access := PostgresGroup
 		if strings.HasSuffix(name, ".key") {

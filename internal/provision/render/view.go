@@ -10,13 +10,12 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/provision/bundle"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // view is what the templates see.
 type view struct {
-	bundle.Bundle
+	spec.Bundle
 	Facts
 	Host    spec.Host
 	Own     spec.Settings
@@ -26,7 +25,7 @@ type view struct {
 	s3CA string
 }
 
-func newView() view { return view{RaftDir: RaftDir, s3CA: bundle.S3CA} }
+func newView() view { return view{RaftDir: RaftDir, s3CA: spec.S3CAFile} }
 
 func (v view) tlsFile(name string) string { return filepath.Join(v.root, TLSDir, name) }
 
@@ -80,7 +79,7 @@ func (v view) PgBackRest() string { return "pgbackrest --stanza=" + v.Cluster.St
 
 // AsOriginal is the view with the repository of a clone's original.
 func (v view) AsOriginal() view {
-	v.Bundle, v.s3CA = v.OfOriginal(), bundle.OriginalCA
+	v.Bundle, v.s3CA = v.OfOriginal(), spec.OriginalCAFile
 	v.Own = v.Settings()
 	return v
 }

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
-	"github.com/pgregent/regent/internal/sandbox/freeport"
 	"github.com/pgregent/regent/internal/sandbox/kube"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
@@ -74,7 +73,7 @@ func startEtcd(tb testing.TB, dir string, launch func(*exec.Cmd) error) string {
 
 func freeAddr(tb testing.TB) string {
 	tb.Helper()
-	port, err := freeport.Take(61000, 65499)
+	port, err := procs.TakePort(61000, 65499)
 	must(tb, err)
 	tb.Cleanup(func() { must(tb, port.Release()) })
 	return fmt.Sprintf("127.0.0.1:%d", port.Number)
