@@ -152,7 +152,7 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 	switch h.Kind {
 	case events.HeldByPrepared:
 		return "the prepared transaction with the ID " + h.Name,
-			"Find it in `pg_prepared_xacts`, and run `COMMIT PREPARED` or `ROLLBACK PREPARED` in its database."
+			"`regent top` names it. Run `COMMIT PREPARED` or `ROLLBACK PREPARED` in its database."
 	case events.HeldBySlot:
 		holder = fmt.Sprintf("the slot %s on %s", h.Name, on.Member)
 		if standby.Member != "" {
@@ -168,7 +168,7 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 			}
 		}
 		return "the hot_standby_feedback of the standby " + h.Name,
-			"On that standby, end the oldest query, drop unused slots, and check that replay advances."
+			"If you have just ended a holder, wait a minute. On that standby, end the oldest query, drop unused slots, and check that replay advances."
 	default:
 		return fmt.Sprintf("a long transaction of process %s on %s", h.Name, on.Member),
 			fmt.Sprintf("End it, or run `SELECT pg_catalog.pg_terminate_backend(%s)` there.", h.Name)

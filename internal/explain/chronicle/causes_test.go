@@ -135,3 +135,15 @@ func TestMaintenanceModeIsListedOnlyWhenSomebodySwitchedIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAChangeThatOnlyABystanderTellsOfIsNotCalledAFailover(t *testing.T) {
+	for want, bystander := range map[bool]Account{
+		false: lives("c", enters(1, fsm.Following)),
+		true:  lives("c", enters(1, fsm.Following), enters(20, fsm.Racing), enters(22, fsm.Following)),
+	} {
+		h := Merge(at(0), at(100), []Account{{Member: "a", Silent: "down"}, {Member: "b", Silent: "down"}, bystander.seesFree(20, 21, "b")})
+		if len(h.Outages) == 0 || (h.LastFailover(false) != nil) != want {
+			t.Errorf("with a race %v: %+v", want, h.Outages)
+		}
+	}
+}

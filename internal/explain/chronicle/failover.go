@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/story"
 )
@@ -86,6 +87,10 @@ func (h History) explain(o *Outage) {
 	if o.To == "" || o.To == o.From {
 		return
 	}
+	if s == nil && !compared && h.unwitnessed(*o) {
+		o.Loss = "not known while neither of them can be asked"
+		return
+	}
 	if s == nil { // the successor runs Patroni, or its journal doesn't reach back
 		s = &story.Succession{From: o.From, Planned: left.Phase != ""}
 	}
@@ -108,6 +113,16 @@ func (h History) explain(o *Outage) {
 	default:
 		o.Remedy = fmt.Sprintf("%s has rejoined. Look in the logs of its host for why it failed.", o.From)
 	}
+}
+
+// unwitnessed reports whether nothing tells a change of the primary from a switchover: both parties are down, and nobody else
+// has missed the former one.
+func (h History) unwitnessed(o Outage) bool {
+	down := func(name events.NodeName) bool { return !slices.Contains([]string{"", ErrNone.Error()}, h.Account(name).Silent) }
+	return down(o.From) && down(o.To) && h.leaving(o).Phase == "" && !h.missedAt(o.From, o.Began) &&
+		!slices.ContainsFunc(h.Entries, func(e Entry) bool {
+			return e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended)
+		})
 }
 
 // isFailure reports whether a leader left its role because something failed.

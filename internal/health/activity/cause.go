@@ -73,7 +73,7 @@ func (t *Top) causes(s Summary, ages events.Ages) (all []Cause) {
 }
 
 func (t *Top) withoutTrouble(s Summary) Cause {
-	c := Cause{Sentence: fmt.Sprintf("Nothing on %s holds the applications up.", s.Member)}
+	c := Cause{Sentence: fmt.Sprintf("No session on %s holds the applications up.", s.Member)}
 	forgotten := t.latest.oldest(func(one *Session) bool {
 		return one.Kind == "" && one.Open > 0 && one.State != "active" && one.Since.Duration() >= noticeableIdle
 	})
@@ -93,6 +93,8 @@ func (t *Top) withoutTrouble(s Summary) Cause {
 	case len(s.Costly) > 0 && s.Costly[0].Sessions >= 1:
 		c.Sentence = fmt.Sprintf("No queue stands on %s. The costliest statement keeps %.1f sessions busy, mostly on %s.",
 			s.Member, s.Costly[0].Sessions, s.Costly[0].Wait)
+	default:
+		c.Advice = "`regent list` shows the cluster's other problems."
 	}
 	return c
 }
@@ -104,9 +106,9 @@ func (s Sample) wraparound(p health.Problem, h events.VacuumHolder) Cause {
 			(h.Kind == events.HeldByTransaction || h.Kind == events.HeldBySnapshot) && h.Name == strconv.Itoa(one.PID)
 	})
 	if holder != nil {
-		c.Sentence += " That is " + holder.Session.String() + "."
+		c.Sentence += " The holder is " + holder.Session.String() + "."
 		c.end(holder)
-		c.Advice = "Autovacuum catches up once it has ended, and `vacuumdb --all` is faster. " + c.Advice
+		c.Advice = "Once that is gone, autovacuum catches up, and `vacuumdb --all` is faster. " + c.Advice
 	}
 	return c
 }

@@ -59,7 +59,7 @@ func (s *Session) key() string { return fmt.Sprint(s.PID, s.Prepared, s.Began) }
 
 // sampleSQL reads pg_locks only if a session has waited for a while, because that briefly stops all others from taking locks.
 // Statements of other databases may be in any encoding, so none is converted.
-const sampleSQL = `SET LOCAL work_mem = '256MB'; SET LOCAL client_encoding = SQL_ASCII; SET LOCAL timezone = UTC;
+const sampleSQL = `SET LOCAL work_mem = '256MB'; SET LOCAL client_encoding = SQL_ASCII; SET LOCAL timezone = GMT;
 WITH a AS MATERIALIZED (SELECT pid, LEADER AS leader, backend_type, usesysid, datid, application_name, state, wait_event_type, wait_event,
     client_addr, xact_start, backend_start, state_change, query_start, backend_xid, backend_xmin, STATEMENT AS query
   FROM pg_stat_get_activity(NULL) WHERE pid <> pg_backend_pid()),
