@@ -168,7 +168,8 @@ func (a *assessor) explainHolder(on Report, h events.VacuumHolder, hops int) (ho
 			}
 		}
 		return "the hot_standby_feedback of the standby " + h.Name,
-			"If you have just ended a holder, wait a minute. On that standby, end the oldest query, drop unused slots, and check that replay advances."
+			"If you have just ended a holder, wait a minute. " +
+				"On that standby, end the oldest query, drop unused slots, and check that replay advances."
 	default:
 		return fmt.Sprintf("a long transaction of process %s on %s", h.Name, on.Member),
 			fmt.Sprintf("End it, or run `SELECT pg_catalog.pg_terminate_backend(%s)` there.", h.Name)
