@@ -9,9 +9,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/lost"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 const fiftyOrders = "DO $$BEGIN FOR i IN 1..50 LOOP INSERT INTO orders VALUES ('order'); COMMIT; END LOOP; END$$;\n"
@@ -88,8 +88,8 @@ func TestOnEachVersionRecordsAreDecodedAsPgWaldumpDecodesThem(t *testing.T) {
 	a.stop()
 	c, err := a.Control(a.ctx())
 	a.must("read the control file", err)
-	w := lost.WAL{Instance: a.instance, Sizes: c, Last: c.CheckpointLSN}
-	w.History = archive.WALHistory{Timeline: c.CheckpointTL, Size: events.LSN(c.WALSegmentSize)}
+	w := a.Manager.rejoin.OwnWAL(pgdata.WALHistory{Timeline: c.CheckpointTL, Size: events.LSN(c.WALSegmentSize)}, c)
+	w.Last = c.CheckpointLSN
 	read := map[bool][]string{}
 	for _, w.Foreign = range []bool{false, true} {
 		a.must("scan", w.Scan(a.ctx(), from, func(r *lost.Record) error {

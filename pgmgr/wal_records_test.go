@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/internal/walread"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
@@ -66,7 +67,7 @@ func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
 	}))
 	if !slices.Equal(got, want) || len(want) < 5000 {
 		t.Fatalf("read %d records, up to %s, and pg_waldump %d: %s%s", len(got), from, len(want), &complaint,
-			instance.LastLines(dump.String(), 10))
+			pgproc.LastLines(dump.String(), 10))
 	}
 
 	last, err := os.ReadFile(path(end))

@@ -180,7 +180,7 @@ func (m *Manager) surviving(
 	if err != nil {
 		return nil, err
 	}
-	theirs := WALHistory{Size: events.LSN(c.WALSegmentSize)}
+	theirs := pgdata.WALHistory{Size: events.LSN(c.WALSegmentSize)}
 	shared := map[events.Timeline]bool{}
 	for _, name := range append(slices.Clone(names), pgdata.HistoryFile(l.Led)) {
 		tl := pgdata.ParseTimelineHex(name[:8])

@@ -32,7 +32,7 @@ func afterFork(t *testing.T, ready ...string) *survey {
 	}
 	return &survey{
 		Manager: &Manager{Instance: instance.Offline(cfg, slog.New(slog.DiscardHandler))}, cfg: cfg, at: 7 * segmentSize, waiting: &listing{},
-		history: WALHistory{Timeline: 2, Size: segmentSize, Lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*segmentSize + 80}}},
+		history: pgdata.WALHistory{Timeline: 2, Size: segmentSize, Lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*segmentSize + 80}}},
 		ledger:  ledger{Known: events.Archived{Timeline: 1, To: 2 * segmentSize}},
 	}
 }
@@ -72,7 +72,7 @@ func TestWithArchiveModeAlwaysANewPrimaryVouchesOnlyForItsOwnWAL(t *testing.T) {
 	s := afterFork(t)
 	peers := ArchivePeers{Known: []events.Archived{s.ledger.Known}}
 	for range 2 {
-		if err := s.asPrimary(t.Context(), peers, true); err != nil || s.history.covers(s.ledger.Known, beforeFork) {
+		if err := s.asPrimary(t.Context(), peers, true); err != nil || s.history.Covers(s.ledger.Known, beforeFork) {
 			t.Errorf("%+v counts as archived: %v", s.ledger.Known, err)
 		}
 	}

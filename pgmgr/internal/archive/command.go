@@ -47,7 +47,7 @@ func (w walCommand) run(ctx context.Context) error {
 	if dir, err := os.Stat(w.dir); err == nil && dir.Mode()&0o050 != 0 {
 		mask = 0o027
 	}
-	out := &instance.Tail{Max: instance.OutputKept}
+	out := &pgproc.Tail{Max: instance.OutputKept}
 	pipe, err := drain.To(out)
 	if err != nil {
 		return err
@@ -87,9 +87,9 @@ func (e commandError) Unwrap() error { return e.cause }
 // toolsError returns a backup tool's output from its first error on, or else its last lines. Details or a stack trace
 // follow the error.
 func toolsError(out string) string {
-	at := instance.AnError.FindStringIndex(out)
+	at := pgproc.AnError.FindStringIndex(out)
 	if at == nil {
-		return instance.LastLines(out, 4)
+		return pgproc.LastLines(out, 4)
 	}
 	return strings.Join(strings.Fields(out[strings.LastIndexByte(out[:at[0]], '\n')+1:]), " ")
 }

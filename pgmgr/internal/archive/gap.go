@@ -18,7 +18,7 @@ func (s *survey) checkGap(ctx context.Context) error {
 	if err := readSpooled(s.cfg, spoolGap, &g); err != nil || g.To == 0 {
 		return err
 	}
-	known := s.history.within(s.ledger.Known)
+	known := s.history.Within(s.ledger.Known)
 	if known.From <= g.From && g.To <= known.To {
 		g.From = g.To
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 func archives(m *member) error {
@@ -466,7 +467,7 @@ func TestABacklogIsNotSavedDuringASurvey(t *testing.T) {
 
 func TestTheArchiverSkipsNoInheritedFileBeforeTheQueueIsOnDisk(t *testing.T) {
 	play(t, "restores 1.4=ready+kept+archive", func(m *member) error {
-		s := survey{Manager: m.Manager, cfg: m.cfg, history: WALHistory{Timeline: 2}}
+		s := survey{Manager: m.Manager, cfg: m.cfg, history: pgdata.WALHistory{Timeline: 2}}
 		return s.skipDuplicates(m.ctx, []string{fileName("1.4")})
 	}, []row{{"it is", "", "1.4=done+queue+archive"}, {"it is not", "failing=fsync", "1.4=ready+queue+archive ! input/output"}})
 }

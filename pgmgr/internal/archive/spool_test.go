@@ -44,7 +44,7 @@ func TestWhatIsKnownToBeArchivedNeverSpansAGap(t *testing.T) {
 	if err := errors.Join(MakeSpool(cfg), writeSpooled(cfg, spoolGap, gap{From: 14 * size, To: 16 * size})); err != nil {
 		t.Fatal(err)
 	}
-	history := WALHistory{
+	history := pgdata.WALHistory{
 		Timeline: 3, Size: size, Lineage: []events.HistoryLine{{Timeline: 1, LSN: 14*size + 80}, {Timeline: 2, LSN: 20*size + 80}},
 	}
 	for _, known := range []events.Archived{{Timeline: 1, From: 16 * size, To: 16 * size}, {Timeline: 1, From: 10 * size, To: 14 * size}} {
@@ -58,22 +58,22 @@ func TestWhatIsKnownToBeArchivedNeverSpansAGap(t *testing.T) {
 // Timeline 1 ends within segment 5, timeline 2 began and ended within it, and timeline 3 was abandoned.
 func TestOnlyTheSurvivingHistoryIsNamed(t *testing.T) {
 	const mb = 1 << 20
-	h := WALHistory{Timeline: 4, Size: mb, Lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*mb + 100}, {Timeline: 2, LSN: 5*mb + 900}}}
+	h := pgdata.WALHistory{Timeline: 4, Size: mb, Lineage: pgdata.Lineage{{Timeline: 1, LSN: 5*mb + 100}, {Timeline: 2, LSN: 5*mb + 900}}}
 	for at, want := range map[events.LSN]string{5*mb - 1: "000000010000000000000004", 5 * mb: "000000040000000000000005"} {
 		if got := h.Segment(at); got != want {
 			t.Errorf("%s is in %s, not %s", at, want, got)
 		}
 	}
-	if got := h.within(events.Archived{Timeline: 3, From: mb, To: 9 * mb}); got != (events.Archived{}) {
+	if got := h.Within(events.Archived{Timeline: 3, From: mb, To: 9 * mb}); got != (events.Archived{}) {
 		t.Errorf("a timeline that was given up tells of %+v", got)
 	}
-	known := h.within(events.Archived{Timeline: 1, From: 2 * mb, To: 9 * mb}) // its primary went on beyond the fork
+	known := h.Within(events.Archived{Timeline: 1, From: 2 * mb, To: 9 * mb}) // its primary went on beyond the fork
 	for name, want := range map[string]bool{
 		"000000010000000000000001": false, "000000010000000000000002": true, "000000010000000000000004": true,
 		"000000010000000000000005": false, "000000040000000000000005": false, "000000030000000000000004": false,
 		"00000002.history": false, "000000010000000000000004.partial": false,
 	} {
-		if h.covers(known, name) != want {
+		if h.Covers(known, name) != want {
 			t.Errorf("%s is known to be archived: %t", name, !want)
 		}
 	}

@@ -63,7 +63,7 @@ type gap struct {
 type survey struct {
 	*Manager
 	cfg     spec.Config
-	history WALHistory
+	history pgdata.WALHistory
 	ledger  ledger
 	// at is how far WAL is on disk.
 	at events.LSN
@@ -236,8 +236,8 @@ func (s *survey) asStandby(ctx context.Context, peers ArchivePeers, always bool)
 	if err := s.learn(peers.Known, always); err != nil {
 		return err
 	}
-	known := s.history.within(l.Known)
-	if was := s.history.within(before); was.Timeline != 0 && was.To < known.From && !always && s.cfg.Standby == nil {
+	known := s.history.Within(l.Known)
+	if was := s.history.Within(before); was.Timeline != 0 && was.To < known.From && !always && s.cfg.Standby == nil {
 		if err := s.queueSkipped(ctx, was.To, known.From); err != nil {
 			l.Known = before // the segments are kept until they are queued
 			return err
@@ -309,7 +309,7 @@ func (s *survey) learn(others []events.Archived, always bool) error {
 		return err
 	}
 	for _, other := range others {
-		own, other := s.history.within(s.ledger.Known), s.history.within(other)
+		own, other := s.history.Within(s.ledger.Known), s.history.Within(other)
 		switch {
 		case other.Timeline == 0:
 			continue
@@ -321,7 +321,7 @@ func (s *survey) learn(others []events.Archived, always bool) error {
 			s.ledger.Known = other // only with an empty queue, since queued files may still close the gap
 		}
 		for _, name := range queued {
-			if sameArchive && s.history.covers(other, name) {
+			if sameArchive && s.history.Covers(other, name) {
 				err = errors.Join(err, dequeue(s.cfg, name))
 			}
 		}
@@ -333,7 +333,7 @@ func (s *survey) learn(others []events.Archived, always bool) error {
 // this member is responsible for. Everything that the member had to supply has been queued. Everything that it wrote on
 // the timeline is queued, waits for the archiver, or is archived.
 func (s *survey) advance(limit events.LSN, led events.Timeline) error {
-	known := s.history.within(s.ledger.Known)
+	known := s.history.Within(s.ledger.Known)
 	queued, err := QueuedFiles(s.cfg)
 	if err != nil || known.Timeline == 0 {
 		return err
@@ -375,7 +375,7 @@ func (s *survey) asPrimary(ctx context.Context, peers ArchivePeers, always bool)
 	case known.Timeline == 0, always && l.Led != h.Timeline: // a standby's archiver never sees the WAL from before its copy or rewind
 		l.Known = s.firstKnown(ready)
 	case l.Led != h.Timeline:
-		if h.within(l.Known).Timeline == 0 {
+		if h.Within(l.Known).Timeline == 0 {
 			s.Log.Warn("the archive is not known to have any earlier WAL; this member archives what it has, but take a new base backup",
 				"from", h.Segment(known.To))
 			l.Known = known

@@ -22,7 +22,7 @@ const askFor = 2 * time.Second
 // the standby of an untracked primary is responsible for all WAL that it has. The timeline is 0 if there is no such range.
 func (s *survey) owed() events.Archived {
 	h := s.history
-	if known := h.within(s.ledger.Known); known.Timeline != 0 || !s.ledger.Untracked {
+	if known := h.Within(s.ledger.Known); known.Timeline != 0 || !s.ledger.Untracked {
 		return known
 	}
 	end := h.Floor(s.at)
@@ -33,7 +33,7 @@ func (s *survey) owed() events.Archived {
 	for at > 0 && end-at < most && s.held(h.Segment(at-h.Size)) != "" {
 		at -= h.Size
 	}
-	return events.Archived{Timeline: h.timelineAt(at - min(at, h.Size)), From: at, To: at}
+	return events.Archived{Timeline: h.TimelineAt(at - min(at, h.Size)), From: at, To: at}
 }
 
 // held returns where this member has a file, or "".
@@ -54,7 +54,7 @@ func (s *survey) keepUntracked(ctx context.Context, asks bool) error {
 	from := max(s.owed().To, oldest)
 	err := errors.Join(s.dropReceived(from), s.keepReceived(ctx, from))
 	w := &s.archive.watch
-	if time.Now().Before(w.askAt) || s.history.within(s.ledger.Known).To >= s.history.Floor(s.at) || !s.Pushing.TryLock() {
+	if time.Now().Before(w.askAt) || s.history.Within(s.ledger.Known).To >= s.history.Floor(s.at) || !s.Pushing.TryLock() {
 		return err
 	}
 	defer s.Pushing.Unlock()
@@ -79,10 +79,10 @@ func (s *survey) keepUntracked(ctx context.Context, asks bool) error {
 // at from, a new one may begin there.
 func (s *survey) askArchive(has func(name string) bool, from events.LSN) {
 	h := s.history
-	known := h.within(s.ledger.Known)
+	known := h.Within(s.ledger.Known)
 	for _, at := range []events.LSN{from, from - min(from, h.Size)} {
 		if known.To < from && at < h.Floor(s.at) && has(h.Segment(at)) {
-			known = events.Archived{Timeline: h.timelineAt(at), From: at, To: at + h.Size}
+			known = events.Archived{Timeline: h.TimelineAt(at), From: at, To: at + h.Size}
 		}
 	}
 	if known.Timeline == 0 {
@@ -90,7 +90,7 @@ func (s *survey) askArchive(has func(name string) bool, from events.LSN) {
 	}
 	defer func() { s.ledger.Known = known }()
 	for began := time.Now(); known.To < h.Floor(s.at) && time.Since(began) < askFor; known.To += h.Size {
-		tl := max(known.Timeline, h.timelineAt(known.To))
+		tl := max(known.Timeline, h.TimelineAt(known.To))
 		if name := h.Segment(known.To); QueuedPath(s.cfg, name) != "" || !has(name) {
 			return
 		}

@@ -102,7 +102,7 @@ func (m *Manager) mustBeInHistory(ctx context.Context, cfg spec.Config, control 
 		return fmt.Errorf("the backup is at %s on timeline %d, which is not in the history of %s: make a new backup",
 			control.CheckpointLSN, control.CheckpointTL, upstream.Name)
 	}
-	h := archive.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: events.LSN(control.WALSegmentSize)}
+	h := pgdata.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: events.LSN(control.WALSegmentSize)}
 	lacks := func(name string) error { return m.Archive.MustLack(ctx, cfg, cfg.StandbyRestoreCommand(), name) }
 	for _, fork := range h.Lineage {
 		if name := h.Segment(fork.LSN); fork.LSN > control.CheckpointLSN && !errors.Is(lacks(name), archive.ErrPresent) {

@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -32,7 +33,7 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 		Tethered: true, // what it writes after the agent's death could not be told from an operator's restore
 		Still: func(said string) {
 			m.Log.Info("the method is still running", "method", method.Name, "since",
-				time.Since(began).Round(time.Second), "said", instance.LastLines(said, 1))
+				time.Since(began).Round(time.Second), "said", pgproc.LastLines(said, 1))
 		},
 	}.Run(ctx)
 	_ = lock.Close()
@@ -45,13 +46,13 @@ func (m *Manager) runMethod(ctx context.Context, method spec.Method, args, env [
 		return served, fmt.Errorf("method %s: %w", method.Name, err)
 	}
 	m.Log.Info("the method has finished", "method", method.Name, "took", time.Since(began).Round(time.Millisecond), "said",
-		instance.LastLines(said, 1))
+		pgproc.LastLines(said, 1))
 	return served, nil
 }
 
 // withComplaint adds a script's error output to err, unless err already contains it.
 func withComplaint(err error, said string) error {
-	if words := instance.Complaint(said); !strings.Contains(err.Error(), words) {
+	if words := pgproc.Complaint(said); !strings.Contains(err.Error(), words) {
 		return fmt.Errorf("%w (%s)", err, words)
 	}
 	return err

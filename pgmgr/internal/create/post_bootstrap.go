@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -111,7 +112,7 @@ func (m *Manager) runPostBootstrap(ctx context.Context, cfg spec.Config) error {
 	}.Run(ctx)
 	switch {
 	case err == nil:
-		m.Log.Info("post_bootstrap has finished", "said", instance.LastLines(said, 1))
+		m.Log.Info("post_bootstrap has finished", "said", pgproc.LastLines(said, 1))
 		if err := disk.WritePrivate(PostBootstrapNote(cfg), nil); err != nil {
 			m.Log.Warn("cannot record that post_bootstrap has finished; an interrupted bootstrap would run it again", "err", err)
 		}

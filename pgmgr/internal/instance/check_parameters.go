@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // quoted matches the names that PostgreSQL's messages put in quotes.
@@ -39,7 +40,7 @@ func (in *Instance) AskPostgres(ctx context.Context, cfg spec.Config, params map
 		}
 		found := complaints(out, left)
 		if len(found) == 0 {
-			in.Log.Warn("the server's configuration can't be checked", "output", LastLines(out, 3))
+			in.Log.Warn("the server's configuration can't be checked", "output", pgproc.LastLines(out, 3))
 			return rejected, nil
 		}
 		for name, why := range found {

@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // Headway is the progress of a long operation: Bytes are done, of a total of Of. Zero means unknown.
@@ -44,7 +45,7 @@ func (g *Gauge) SetStep(step string) { g.Follow(func() Headway { return Headway{
 // LiveOutput keeps the end of a tool's output, and can be read while the tool runs.
 type LiveOutput struct {
 	mu  sync.Mutex
-	end Tail
+	end pgproc.Tail
 }
 
 func (o *LiveOutput) Write(p []byte) (int, error) {

@@ -1,7 +1,6 @@
 package instance
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -22,6 +21,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 const (
@@ -98,7 +98,7 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	}
 	cfg := in.Config()
 	in.reviveRunDir()
-	out := &Tail{Max: OutputKept}
+	out := &pgproc.Tail{Max: OutputKept}
 	cmd := exec.CommandContext(ctx, cfg.Tool(t.Name), withoutWorkers(t.Name, session.SingleUserArgs(cfg, t.Args))...)
 	cmd.Dir = cmp.Or(t.Dir, cfg.RunDir)
 	cmd.Env = t.environment(options)
@@ -141,7 +141,7 @@ func (in *Instance) RunOnce(ctx context.Context, t Tool) (string, error) {
 	case errors.Is(err, exec.ErrNotFound), errors.Is(err, os.ErrNotExist), errors.Is(err, os.ErrPermission):
 		return out.String(), fail.Broken(t.Name, err)
 	default:
-		return out.String(), fmt.Errorf("%s: %w: %s", t.Name, err, Complaint(out.String()))
+		return out.String(), fmt.Errorf("%s: %w: %s", t.Name, err, pgproc.Complaint(out.String()))
 	}
 }
 
@@ -154,47 +154,6 @@ func RunAsGroup(cmd *exec.Cmd) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	return cmd.Run()
-}
-
-// Tail is a writer that keeps the end of what is written to it.
-type Tail struct {
-	Max int
-	Buf []byte
-}
-
-func (t *Tail) Write(p []byte) (int, error) {
-	t.Buf = append(t.Buf, p...)
-	if over := len(t.Buf) - t.Max; over > 0 {
-		t.Buf = slices.Delete(t.Buf, 0, over)
-	}
-	return len(p), nil
-}
-
-func (t *Tail) String() string { return string(bytes.ToValidUTF8(t.Buf, []byte("?"))) }
-
-// Complaint extracts the message of a failed tool: its last lines, preceded by the latest error line if that is not
-// among them. The error may be followed by the server's statement and by the tool's cleanup messages.
-func Complaint(s string) string {
-	last := LastLines(s, 4)
-	found := ""
-	for line := range strings.Lines(s) {
-		if AnError.MatchString(line) {
-			found = strings.TrimSpace(line)
-		}
-	}
-	if found == "" || strings.Contains(last, found) {
-		return last
-	}
-	return found + " | " + last
-}
-
-// AnError matches the prefixes with which PostgreSQL and its tools mark an error.
-var AnError = regexp.MustCompile(`(?:ERROR|FATAL|PANIC|ASSERT|error|fatal): `)
-
-// LastLines joins the last n lines of a tool's output for an error message.
-func LastLines(s string, n int) string {
-	lines := strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' })
-	return strings.Join(lines[max(len(lines)-n, 0):], " | ")
 }
 
 // MarkMethodRunning makes observers ignore any server that a method runs in the data directory, until done is called.

@@ -17,6 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // pg_waldump is asked for positions only if the WAL has a format that package walread doesn't know.
@@ -49,14 +50,14 @@ func (in *Instance) dumpLastRecord(ctx context.Context, c pgdata.Control, segmen
 
 // dump returns the lines of pg_waldump that look like records, and its messages.
 func (in *Instance) dump(ctx context.Context, c pgdata.Control, args ...string) (lines []walRecord, messages string, err error) {
-	complaint := &Tail{Max: 4 << 10}
+	complaint := &pgproc.Tail{Max: 4 << 10}
 	out := &lineStarts{visit: func(line string) {
 		if r, err := parseWALRecord(line, c); err == nil {
 			lines = append(lines, r)
 		}
 	}}
 	if _, err = in.Run(ctx, Tool{Name: "pg_waldump", Args: args, Stdout: out, Stderr: complaint}); err != nil {
-		err = fmt.Errorf("%w%s", err, Complaint(complaint.String()))
+		err = fmt.Errorf("%w%s", err, pgproc.Complaint(complaint.String()))
 	}
 	return lines, complaint.String(), err
 }

@@ -90,7 +90,7 @@ To load the rows into a new schema lost_rows of their databases, run this here:
   regent psql -f %s
 lost-rows.md in the manual has the steps.
 The primary may have reused their keys, or changed the same rows. Review them before you apply any.
-`, s.Config().Name, s.Commits.Counted(), s.Fork, commitsFile, list(saved), list(s.unsaved), loadFile)
+`, s.Member, s.Commits.Counted(), s.Fork, commitsFile, list(saved), list(s.unsaved), loadFile)
 	if len(s.messages.Buf) > 0 {
 		text += "\nPostgreSQL's last messages:\n" + strings.Map(func(r rune) rune {
 			if r < ' ' && r != '\n' {

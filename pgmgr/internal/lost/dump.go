@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // pg_waldump reads only WAL that decode doesn't know. It is far slower.
@@ -34,16 +34,16 @@ var stoppedAt = regexp.MustCompile(`error in WAL record at ([0-9A-F]+/[0-9A-F]+)
 
 // dump is Scan by pg_waldump.
 func (w WAL) dump(ctx context.Context, from events.LSN, visit func(*Record) error, options ...string) error {
-	links := filepath.Join(w.Config().RunDir, "diverged-wal")
+	links := filepath.Join(w.RunDir, "diverged-wal")
 	defer func() { _ = os.RemoveAll(links) }() // the next scan removes it too
 	first, last, err := w.link(links, from)
 	if err != nil {
 		return err
 	}
-	out, complaint := &records{visit: visit, filtered: len(options) > 0}, &instance.Tail{Max: 4 << 10}
+	out, complaint := &records{visit: visit, filtered: len(options) > 0}, &pgproc.Tail{Max: 4 << 10}
 	// Name the segments. Otherwise pg_waldump takes their size from any file, and waits for one after the last.
 	args := append(options, "--path="+links, "--start="+from.String(), first, last)
-	_, err = w.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Env: []string{"TZ=UTC"}, Stdout: out, Stderr: complaint})
+	err = w.Dump(ctx, args, []string{"TZ=UTC"}, out, complaint)
 	switch stop := stoppedAt.FindStringSubmatch(complaint.String()); {
 	case errors.Is(out.err, errEnough):
 		return nil
@@ -56,7 +56,7 @@ func (w WAL) dump(ctx context.Context, from events.LSN, visit func(*Record) erro
 			return nil
 		}
 	}
-	return fmt.Errorf("%w%s", err, instance.Complaint(complaint.String()))
+	return fmt.Errorf("%w%s", err, pgproc.Complaint(complaint.String()))
 }
 
 // link fills dir with links to the history's segments from a position on. They are all named for one timeline, because
@@ -65,20 +65,22 @@ func (w WAL) link(dir string, from events.LSN) (first, last string, err error) {
 	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
 		return "", "", err
 	}
-	one := archive.WALHistory{Timeline: w.History.Timeline, Size: w.History.Size}
+	one := pgdata.WALHistory{Timeline: w.History.Timeline, Size: w.History.Size}
 	for at := one.Floor(from); at <= w.Last || w.has(at); at += one.Size {
 		if !w.has(at) {
 			return "", "", fmt.Errorf("segment %s is gone", w.History.Segment(at))
 		}
 		last = one.Segment(at)
-		if err := os.Symlink(w.Config().WALPath(w.History.Segment(at)), filepath.Join(dir, last)); err != nil {
+		if err := os.Symlink(filepath.Join(w.WALDir, w.History.Segment(at)), filepath.Join(dir, last)); err != nil {
 			return "", "", err
 		}
 	}
 	return one.Segment(from), last, nil
 }
 
-func (w WAL) has(at events.LSN) bool { return disk.Exists(w.Config().WALPath(w.History.Segment(at))) }
+func (w WAL) has(at events.LSN) bool {
+	return disk.Exists(filepath.Join(w.WALDir, w.History.Segment(at)))
+}
 
 // records parses the output of pg_waldump.
 type records struct {

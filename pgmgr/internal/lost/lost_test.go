@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
 
 // The first query succeeds, the second fails, and the session is killed in the third.
@@ -20,8 +19,8 @@ func TestRowsReachTheirQueryHoweverTheOutputIsSplit(t *testing.T) {
 		var got [3]strings.Builder
 		none := slices.Values([]string{})
 		a, b, c := &query{statements: none, to: &got[0]}, &query{statements: none, to: &got[1]}, &query{statements: none, to: &got[2]}
-		err := SingleUser(func(_ context.Context, _ string, _ []string, tool instance.Tool) error {
-			_, err := io.CopyBuffer(tool.Stdout, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
+		err := SingleUser(func(_ context.Context, _ string, _ []string, _ io.Reader, stdout, _ io.Writer) error {
+			_, err := io.CopyBuffer(stdout, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
 			return err
 		}).run(t.Context(), "db", io.Discard, a, b, c)
 		if err != nil || got[0].String() != "7\tdone\n8\tbackend> begin\n" || !a.done || a.rows != 2 || b.done || b.rows != 0 ||
@@ -81,8 +80,8 @@ func TestOnlyErrorsReachTheSummary(t *testing.T) {
 	const output = "LOG:  duration: 0.005 ms  plan:\n\tResult\nERROR:  invalid input: \"a\n\tLOG: b\"\nLOG:  AUDIT: SESSION\nno\n"
 	for size := 1; size <= len(output); size++ {
 		var got strings.Builder
-		err := SingleUser(func(_ context.Context, _ string, _ []string, tool instance.Tool) error {
-			_, err := io.CopyBuffer(tool.Stderr, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
+		err := SingleUser(func(_ context.Context, _ string, _ []string, _ io.Reader, _, stderr io.Writer) error {
+			_, err := io.CopyBuffer(stderr, struct{ io.Reader }{strings.NewReader(output)}, make([]byte, size))
 			return err
 		}).run(t.Context(), "db", &got)
 		if err != nil || got.String() != "ERROR:  invalid input: \"a\n\tLOG: b\"\nno\n" {

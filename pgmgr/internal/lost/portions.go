@@ -26,7 +26,7 @@ const reserveFile = "reserve"
 func (s *Saver) shareRoom() error {
 	const page = 8 << 10
 	forRows, err := disk.Free(s.Dir)
-	forWAL, walErr := disk.Free(s.Config().WALPath(""))
+	forWAL, walErr := disk.Free(s.WALDir)
 	s.Bytes, s.pages = min(s.Bytes, forRows/3), int((forWAL-2*int64(s.History.Size))/3/page)
 	return errors.Join(err, walErr, disk.WritePrivate(filepath.Join(s.Dir, reserveFile), make([]byte, min(s.Bytes/4, 256<<10))))
 }

@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // Saver saves the rows of lost commits. The server must be shut down cleanly, and not as a standby.
 type Saver struct {
 	WAL
+	// Member is the name of the server's member.
+	Member     string
 	Commits    Commits
 	SingleUser SingleUser
 	// Dir is the directory to create. Bytes and Limit bound the size of the rows, and the time.
@@ -31,7 +33,7 @@ type Saver struct {
 	databases []*database
 	// unsaved lists what was not saved. messages are PostgreSQL's.
 	unsaved  []string
-	messages instance.Tail
+	messages pgproc.Tail
 }
 
 // Save saves what it can, and lists the rest in the summary. It fails only if it can't write that. The data directory may

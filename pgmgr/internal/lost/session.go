@@ -9,12 +9,10 @@ import (
 	"iter"
 	"strings"
 	"sync"
-
-	"github.com/pgregent/regent/pgmgr/internal/instance"
 )
 
-// SingleUser runs postgres --single in a database, with further settings. Of t it uses the streams.
-type SingleUser func(ctx context.Context, database string, settings []string, t instance.Tool) error
+// SingleUser runs postgres --single in a database, with further settings.
+type SingleUser func(ctx context.Context, database string, settings []string, stdin io.Reader, stdout, stderr io.Writer) error
 
 // readerSettings come on top of those of every single-user session.
 var readerSettings = []string{
@@ -60,7 +58,7 @@ func (s SingleUser) run(ctx context.Context, database string, messages io.Writer
 	defer writer.Wait()
 	defer in.CloseWithError(errEnough)
 	out := &answers{waiting: queries}
-	err := s(ctx, database, readerSettings, instance.Tool{Stdin: in, Stdout: out, Stderr: &withoutLog{to: messages}})
+	err := s(ctx, database, readerSettings, in, out, &withoutLog{to: messages})
 	if out.err != nil {
 		return out.err
 	}

@@ -9,19 +9,22 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/walread"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // WAL is the WAL of a stopped server that has diverged.
 type WAL struct {
-	*instance.Instance
+	// WALDir is its pg_wal, and Version its major version. A scan may put links into RunDir.
+	WALDir, RunDir string
+	Version        int
+	// Dump runs the server's pg_waldump. env is added to its environment.
+	Dump func(ctx context.Context, args, env []string, stdout, stderr io.Writer) error
 	// History is the server's own.
-	History archive.WALHistory
+	History pgdata.WALHistory
 	// Fork is where it left the cluster's history. Last is the start of the last record that is known to exist.
 	Fork, Last events.LSN
 	// Sizes has those of pages and segments.
@@ -74,11 +77,10 @@ func (w WAL) Scan(ctx context.Context, from events.LSN, visit func(*Record) erro
 	}
 	var r Record
 	var stop error
-	version := w.Config().DataVersion()
-	wal := walread.WAL{Dir: w.Config().WALPath(""), Control: w.Sizes, Segment: w.History.Segment}
+	wal := walread.WAL{Dir: w.WALDir, Control: w.Sizes, Segment: w.History.Segment}
 	err := wal.Read(ctx, from, func(at walread.Record, c walread.Content) bool {
 		r, from = Record{lsn: at.Start}, at.End
-		if stop = r.decode(c, version); stop == nil {
+		if stop = r.decode(c, w.Version); stop == nil {
 			stop = visit(&r)
 		}
 		return stop == nil

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -26,7 +25,7 @@ type fork struct {
 	at events.LSN
 	// timeline is the last one that both seem to have.
 	timeline     events.Timeline
-	ours, theirs archive.WALHistory
+	ours, theirs pgdata.WALHistory
 }
 
 func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fork {
@@ -35,7 +34,7 @@ func forkOf(c spec.Config, local localPosition, up instance.UpstreamPosition) fo
 		own = up.Lineage.Before(local.timeline)
 	}
 	f := fork{theirs: historyOf(local.control, up)}
-	f.ours = archive.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: f.theirs.Size}
+	f.ours = pgdata.WALHistory{Timeline: local.timeline, Lineage: instance.Straightened(own), Size: f.theirs.Size}
 	ours := append(slices.Clone(own), events.HistoryLine{Timeline: local.timeline, LSN: local.lsn})
 	theirs := append(slices.Clone(up.Lineage), events.HistoryLine{Timeline: up.Timeline, LSN: up.LSN})
 	for i := 0; i < min(len(ours), len(theirs)) && ours[i].Timeline == theirs[i].Timeline; i++ {

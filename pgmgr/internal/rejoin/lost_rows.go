@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/lost"
@@ -41,12 +41,25 @@ type loss struct {
 	commits lost.Commits
 }
 
+// OwnWAL returns a reader of the stopped server's WAL.
+func (m *Manager) OwnWAL(history pgdata.WALHistory, sizes pgdata.Control) lost.WAL {
+	cfg := m.Config()
+	return lost.WAL{
+		WALDir: cfg.WALPath(""), RunDir: cfg.RunDir, Version: cfg.DataVersion(), History: history, Sizes: sizes,
+		Dump: func(ctx context.Context, args, env []string, stdout, stderr io.Writer) error {
+			_, err := m.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Env: env, Stdout: stdout, Stderr: stderr})
+			return err
+		},
+	}
+}
+
 // measure finds the end of the diverged WAL, and its commits. names are the segments from the fork on.
 func (m *Manager) measure(ctx context.Context, c pgdata.Control, d events.Divergence, names []string) loss {
 	l := loss{Timeline: d.LocalTimeline, Fork: d.ForkLSN, End: d.ForkLSN, LocalCommit: commitsLocally(m.Config())}
 	lineage, _, err := pgdata.ReadLineage(m.Config().DataDir, d.LocalTimeline)
-	own := archive.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
-	l.wal = lost.WAL{Instance: m.Instance, History: own, Fork: d.ForkLSN, Sizes: c}
+	own := pgdata.WALHistory{Timeline: d.LocalTimeline, Lineage: instance.Straightened(lineage), Size: events.LSN(c.WALSegmentSize)}
+	l.wal = m.OwnWAL(own, c)
+	l.wal.Fork = d.ForkLSN
 	l.wal.Foreign = m.Config().DataVersion() > lost.NewestDecoded || walread.Foreign(ctx, m.Config().WALPath(""), c)
 	for _, name := range slices.Backward(names) {
 		at, _ := own.Start(name)
@@ -133,9 +146,9 @@ func (m *Manager) saveRows(ctx context.Context, l loss, acknowledged bool) event
 	m.Log.Info("saving the rows of the lost commits", "commits", l.commits.Found(), "limit", cfg.SaveLostRows)
 	s := lost.Saver{
 		WAL: l.wal, Commits: l.commits, Dir: filepath.Join(l.Folder, rowsDir), Limit: cfg.SaveLostRows,
-		Bytes: divergedBytes,
-		SingleUser: func(ctx context.Context, database string, settings []string, t instance.Tool) error {
-			_, err := m.singleUser(ctx, database, settings, t)
+		Bytes: divergedBytes, Member: cfg.Name,
+		SingleUser: func(ctx context.Context, database string, settings []string, stdin io.Reader, stdout, stderr io.Writer) error {
+			_, err := m.singleUser(ctx, database, settings, instance.Tool{Stdin: stdin, Stdout: stdout, Stderr: stderr})
 			return err
 		},
 	}

@@ -16,7 +16,6 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/server"
@@ -185,7 +184,7 @@ func (w *walWait) stalled(ctx context.Context) error {
 // gone is ErrWALGone if the upstream says that it has removed the segment.
 func (w *walWait) gone(ctx context.Context) error {
 	up, err := w.UpstreamPosition(ctx, w.upstream)
-	h := archive.WALHistory{Timeline: up.Timeline, Lineage: up.Lineage, Size: events.LSN(w.KnownControl().WALSegmentSize)}
+	h := pgdata.WALHistory{Timeline: up.Timeline, Lineage: up.Lineage, Size: events.LSN(w.KnownControl().WALSegmentSize)}
 	at, ok := h.Start("00000000" + w.furthest)
 	if err != nil || !ok || h.Size == 0 {
 		return nil

@@ -8,7 +8,6 @@ import (
 	"regexp"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
@@ -41,7 +40,7 @@ var backupStart = regexp.MustCompile(`START WAL LOCATION: ([0-9A-F]+/[0-9A-F]+)`
 
 // neededNext returns the starts of the first segment that recovery won't find in pg_wal, and of the one before it, which may be
 // incomplete.
-func (m *Manager) neededNext(local localPosition, h archive.WALHistory) []events.LSN {
+func (m *Manager) neededNext(local localPosition, h pgdata.WALHistory) []events.LSN {
 	cfg, start := m.Config(), local.control.RedoLSN
 	label, _ := os.ReadFile(cfg.DataPath(spec.BackupLabel)) // as a rule there is none
 	if found := backupStart.FindSubmatch(label); found != nil {
@@ -99,6 +98,6 @@ func (m *Manager) mustLack(ctx context.Context, name string, upstream events.Ups
 		"fix that, or run `regent reinit`", name)
 }
 
-func historyOf(c pgdata.Control, up instance.UpstreamPosition) archive.WALHistory {
-	return archive.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: events.LSN(max(c.WALSegmentSize, 1))}
+func historyOf(c pgdata.Control, up instance.UpstreamPosition) pgdata.WALHistory {
+	return pgdata.WALHistory{Timeline: up.Timeline, Lineage: instance.Straightened(up.Lineage), Size: events.LSN(max(c.WALSegmentSize, 1))}
 }

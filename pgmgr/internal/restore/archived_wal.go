@@ -18,11 +18,10 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/walread"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // archivedWAL has the Unix time at which each segment was archived.
@@ -32,7 +31,7 @@ type archivedWAL map[[24]byte]int64
 type run struct{ first, last events.LSN }
 
 // runs returns those of one history, in order.
-func (w archivedWAL) runs(h archive.WALHistory) (runs []run) {
+func (w archivedWAL) runs(h pgdata.WALHistory) (runs []run) {
 	var all []events.LSN
 	for name := range w {
 		if at, ok := h.Start(string(name[:])); ok && h.Segment(at) == string(name[:]) {
@@ -50,7 +49,7 @@ func (w archivedWAL) runs(h archive.WALHistory) (runs []run) {
 	return runs
 }
 
-func (w archivedWAL) archived(h archive.WALHistory, at events.LSN) time.Time {
+func (w archivedWAL) archived(h pgdata.WALHistory, at events.LSN) time.Time {
 	return time.Unix(w[[24]byte([]byte(h.Segment(at)))], 0).UTC()
 }
 
@@ -98,7 +97,7 @@ func (b backRestLine) list(ctx context.Context, dir string, into archivedWAL) er
 	if failed == nil {
 		return unread
 	}
-	return fmt.Errorf("pgbackrest repo-ls: %w: %s", cmp.Or(context.Cause(ctx), failed), instance.Complaint(said.String()))
+	return fmt.Errorf("pgbackrest repo-ls: %w: %s", cmp.Or(context.Cause(ctx), failed), pgproc.Complaint(said.String()))
 }
 
 // read adds the segments of a listing. Their files are named SEGMENT-CHECKSUM, with the compression's suffix.

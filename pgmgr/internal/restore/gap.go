@@ -137,7 +137,7 @@ func (m *Manager) missedFork(ctx context.Context, cfg spec.Config, recovery map[
 // recovered is the history that a finished recovery was following, where it ended, and its restore_command.
 func (m *Manager) recovered(
 	ctx context.Context, cfg spec.Config, recovery map[string]string,
-) (h archive.WALHistory, end events.LSN, command string, err error) {
+) (h pgdata.WALHistory, end events.LSN, command string, err error) {
 	c, err := m.Control(ctx)
 	version, unknown := m.ServerVersion(ctx)
 	if err := errors.Join(err, unknown); err != nil {
@@ -149,12 +149,12 @@ func (m *Manager) recovered(
 	}
 	// The last line has the timeline that recovery was heading for, whether it got there or not.
 	last := made.Lineage[len(made.Lineage)-1]
-	return archive.WALHistory{Timeline: last.Timeline, Lineage: instance.Straightened(made.Lineage.Before(last.Timeline)), Size: made.Size},
+	return pgdata.WALHistory{Timeline: last.Timeline, Lineage: instance.Straightened(made.Lineage.Before(last.Timeline)), Size: made.Size},
 		last.LSN, create.RestoreCommand(cfg, version, recovery), nil
 }
 
 // laterSegment returns a segment after that position that is in the archive, or "" if it finds none.
-func (m *Manager) laterSegment(ctx context.Context, cfg spec.Config, command string, h archive.WALHistory, at events.LSN) (string, error) {
+func (m *Manager) laterSegment(ctx context.Context, cfg spec.Config, command string, h pgdata.WALHistory, at events.LSN) (string, error) {
 	for step := events.LSN(1); step <= gapFar; step += max(1, step/gapNear*gapNear) {
 		name := h.Segment(at + step*h.Size)
 		if there, err := m.Archive.InArchive(ctx, cfg, command, name); err != nil || there {

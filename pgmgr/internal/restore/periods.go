@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A restore to a time needs three things: a backup that ended in an earlier second, every segment from that backup's
@@ -110,8 +110,8 @@ func (s surveyor) reach(h chronology) (r Reach, err error) {
 
 var farFuture = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (s surveyor) history(c course) archive.WALHistory {
-	return archive.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: s.size}
+func (s surveyor) history(c course) pgdata.WALHistory {
+	return pgdata.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: s.size}
 }
 
 // backupsOn returns those that a recovery along the course can begin with.
@@ -175,7 +175,7 @@ func (s surveyor) along(c course, window Period) (periods []Period, err error) {
 const readNear = 32
 
 // end returns the last second of a run that a commit follows, or zero. It may be too early if only few segments have one.
-func (s surveyor) end(h archive.WALHistory, r run) (time.Time, error) {
+func (s surveyor) end(h pgdata.WALHistory, r run) (time.Time, error) {
 	for back, count := events.LSN(0), (r.last-r.first)/s.size; ; back = min(count, back+max(1, min(back/readNear, 1)*back)) {
 		commit, err := s.lastCommit(h.Segment(r.last - back*s.size))
 		if !commit.IsZero() {

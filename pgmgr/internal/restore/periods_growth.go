@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
 // A listing costs pgBackRest seconds for 100,000 segments. But between two backups, all that usually happens is that the last
@@ -39,7 +39,7 @@ func (c *Catalog) grown(ctx context.Context, s surveyor, before Reach) (Reach, b
 	var last, backups string
 	var whole int64
 	_, _ = fmt.Sscanf(before.Mark, markFormat, &last, &backups, &whole) // what it lacks fails the next checks
-	h := archive.WALHistory{Timeline: c.own.Timeline, Size: s.size}
+	h := pgdata.WALHistory{Timeline: c.own.Timeline, Size: s.size}
 	from, ok := h.Start(last)
 	if !ok || h.Segment(from) != last || backups != fingerprint(s.all, s.unusable) || len(before.Periods) == 0 ||
 		time.Since(time.Unix(whole, 0)).Abs() > trustFor {

@@ -23,6 +23,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -173,7 +174,7 @@ func (b backRestLine) ask(ctx context.Context, command string, more ...string) (
 	cmd.Stderr = &said
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("pgbackrest %s: %w: %s", command, cmp.Or(context.Cause(ctx), err), instance.Complaint(said.String()))
+		return nil, fmt.Errorf("pgbackrest %s: %w: %s", command, cmp.Or(context.Cause(ctx), err), pgproc.Complaint(said.String()))
 	}
 	return out, nil
 }

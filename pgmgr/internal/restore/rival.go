@@ -46,7 +46,7 @@ func (r rival) beside(c course) error {
 // rival finds segments that are no part of the course. It excuses those that a recorded restore has abandoned, and those that
 // were there before a failover left them behind. begun has the times at which the history files were archived.
 func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]time.Time) (r rival) {
-	h := archive.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: size}
+	h := pgdata.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: size}
 	d, restored := lastDeparture(c.timeline, c.lineage)
 	for key, seconds := range w {
 		name, at := string(key[:]), time.Unix(seconds, 0)

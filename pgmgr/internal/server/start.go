@@ -442,7 +442,7 @@ func watchLogs(c spec.Config) func() string {
 
 // LogSince is the end of what was logged after the file had the given size.
 func LogSince(path string, size int64) string {
-	return cmp.Or(instance.LastLines(disk.ReadEnd(path, size, logKept), 6), "it left no log")
+	return cmp.Or(pgproc.LastLines(disk.ReadEnd(path, size, logKept), 6), "it left no log")
 }
 
 // PollsSlowly reports whether a standby waits PostgreSQL's default wal_retrieve_retry_interval before it retries its

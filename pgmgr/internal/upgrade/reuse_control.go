@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // describeControl runs pg_controldata on a control file that is in no data directory.
@@ -93,7 +94,7 @@ func (m *Manager) lastChange(
 		control.WALFile(control.CheckpointTL, from), control.WALFile(control.CheckpointTL, to-1),
 	}
 	if _, err := m.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Stdout: &dump, Stderr: &complaint}); err != nil {
-		return 0, fmt.Errorf("%w%s", err, instance.Complaint(complaint.String()))
+		return 0, fmt.Errorf("%w%s", err, pgproc.Complaint(complaint.String()))
 	}
 	changed := map[string]events.LSN{} // by database and file number
 	for line := range bytes.Lines(dump.Bytes()) {

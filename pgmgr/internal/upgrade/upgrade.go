@@ -24,6 +24,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
+	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // draft returns an Instance for the data that an upgrade creates, in the generation's retained directory. It has its own
@@ -55,7 +56,7 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	}
 	said, total := &instance.LiveOutput{}, retained.DataBytes(cfg)
 	g.Follow(func() instance.Headway {
-		step, _, _ := strings.Cut(strings.TrimSpace(instance.LastLines(said.String(), 1)), "  ")
+		step, _, _ := strings.Cut(strings.TrimSpace(pgproc.LastLines(said.String(), 1)), "  ")
 		if strings.Contains(step, "user relation files") || strings.HasPrefix(step, "/") {
 			return instance.Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: retained.DataBytes(next.Config()), Of: total}
 		}
@@ -230,7 +231,7 @@ func upgradeFailure(c spec.Config, out string) error {
 			file = filepath.Join(c.RunDir, file)
 		}
 		if b, err := os.ReadFile(file); err == nil {
-			text += " (" + instance.Complaint(string(b)) + ")"
+			text += " (" + pgproc.Complaint(string(b)) + ")"
 		}
 	}
 	return fmt.Errorf("pg_upgrade: %.2000s", strings.Join(strings.Fields(text), " "))
