@@ -13,12 +13,12 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/observe"
 	"github.com/pgregent/regent/pgmgr/internal/readiness"
 	"github.com/pgregent/regent/pgmgr/internal/rejoin"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/slots"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/internal/upgrade"
+	"github.com/pgregent/regent/pgmgr/restore"
+	"github.com/pgregent/regent/pgmgr/retained"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // Manager performs the operations on one data directory. Its methods may be called from any goroutine. The caller must

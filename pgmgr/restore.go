@@ -5,8 +5,8 @@ import (
 	"log/slog"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // SideRestore describes a side restore.

@@ -18,11 +18,11 @@ import (
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgtest"
+	"github.com/pgregent/regent/pgmgr/restore"
+	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 // shop is a primary with an external tablespace and WAL directory, which archives and restores with pgBackRest.

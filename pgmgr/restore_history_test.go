@@ -10,9 +10,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // diary is a primary whose table has one letter for each commit, and which is restored again and again.

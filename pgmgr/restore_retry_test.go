@@ -12,9 +12,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // outage is a line of shell that makes a directory unreadable for two seconds, when a file is first asked for.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgtest"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // source is a primary with a backup. newHost returns an empty node that bootstraps from it, and writes to the same archive.

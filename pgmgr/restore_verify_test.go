@@ -14,10 +14,10 @@ import (
 
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/restore"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/pgtest"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // verify verifies into a new directory, and checks that nothing is left of the copy.

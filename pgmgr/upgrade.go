@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/internal/upgrade"
+	"github.com/pgregent/regent/pgmgr/retained"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // Made describes new data that is shut down and has not served clients yet.

@@ -20,11 +20,11 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/session"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
+	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 // draft returns an Instance for the data that an upgrade creates, in the generation's retained directory. It has its own

@@ -17,10 +17,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/create"
 	"github.com/pgregent/regent/pgmgr/internal/fail"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
+	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 // RestorePlan describes how a member restores. The backup, and the fields that depend on it, are known only if the

@@ -15,10 +15,10 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
-	"github.com/pgregent/regent/pgmgr/internal/upgrade"
 	"github.com/pgregent/regent/pgmgr/pgdata"
+	"github.com/pgregent/regent/pgmgr/retained"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // CheckRestore checks whether this member can take part in a restore. Its server need not run. On the member that

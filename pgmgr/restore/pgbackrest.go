@@ -20,10 +20,10 @@ import (
 	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
+	"github.com/pgregent/regent/pgmgr/retained"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 // relationFile is the parsed path of a table's or an index's file.

@@ -3,7 +3,7 @@ package upgrade
 
 import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
+	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 // Manager carries out this package's operations on one instance.

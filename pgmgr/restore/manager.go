@@ -10,10 +10,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/internal/instance"
 	"github.com/pgregent/regent/pgmgr/internal/monitor"
 	"github.com/pgregent/regent/pgmgr/internal/rejoin"
-	"github.com/pgregent/regent/pgmgr/internal/retained"
 	"github.com/pgregent/regent/pgmgr/internal/server"
 	"github.com/pgregent/regent/pgmgr/internal/slots"
-	"github.com/pgregent/regent/pgmgr/internal/upgrade"
+	"github.com/pgregent/regent/pgmgr/retained"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // Manager carries out this package's operations on one instance.
