@@ -134,7 +134,7 @@ bench.backup = $(measure) ./chaos/e2e/manual -table-mb 50 -backup-costs $(CURDIR
 	-run '^(TestANightsBackupCopiesWhatHasChanged|TestBackupsFitAHandTunedPgBackRest)$$'
 bench.chart = $(measure) -run '^$$' -bench . -benchtime 1x ./chaos/e2e/chart
 bench.import = scripts/setup.sh servers; go test -v -run '^$$' -bench '^BenchmarkImport$$' -benchtime 1x -timeout 1h ./chaos/e2e/imports
-bench.lost-rows = go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr
+bench.lost-rows = go test -run '^$$' -bench '^BenchmarkLostRows$$' -benchtime 1x -count 3 -timeout 30m ./pgmgr/servertest
 bench.pool = $(measure) ./chaos/e2e/manual -run '^TestAPoolHidesPlannedChanges$$' -changes 200
 bench.pooler = go test ./chaos/e2e/cli -count=1 -v -run '^TestPlannedChangesFailNoTransaction$$' -switchovers 50
 bench.rest = go test -run '^$$' -bench HealthChecks -benchtime 5s ./chaos/e2e/web

@@ -5,9 +5,9 @@
 //	                    ├─▶ PostgreSQL's own tools, as children   initdb, pg_basebackup, pg_rewind, …
 //	                    └─▶ files of the data directory           configuration, signal files
 //
-// Manager forwards each operation to a package below internal/, which has its full contract. Other subpackages need no
-// Manager: pgconf for configuration files, pgdata for the formats of control, WAL, history and slot files, and pgproc
-// for the server's processes.
+// A file's name begins with its topic; DESIGN.md lists them. The packages restore, upgrade and retained build on a Manager.
+// Other subpackages need none: pgconf for configuration files, pgdata for the formats of control, WAL, history and slot
+// files, and pgproc for the server's processes.
 //
 // # Guarantees
 //

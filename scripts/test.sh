@@ -254,7 +254,7 @@ section_mutants() { go run ./scripts/mutants -sample; }
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/agent)
 # The long tests of these packages need no server and no real time.
-readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree ./pgmgr/internal/...)
+readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree ./pgmgr ./pgmgr/{internal/...,restore,upgrade})
 # skips says how a skipped test is treated.
 skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo report; fi; }
 
@@ -322,7 +322,7 @@ section_race() {
 	CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}"
 }
 section_keeper() { alone ./pgmgr/keeper; }
-section_postgres() { alone ./pgmgr ./internal/provision/catalog ./internal/health/activity; }
+section_postgres() { alone ./pgmgr/servertest ./internal/provision/catalog ./internal/health/activity; }
 
 # clusters runs the named tests, one cluster at a time. In CI each of them must run.
 clusters() { # clusters PACKAGE TEST…
@@ -356,7 +356,7 @@ section_migration() { clusters ./chaos/e2e/stores TestAMoveBetweenStoresUnderAWr
 readonly LIVE=${LIVE:-3} LIVE_TIMEOUT=4h
 # The slowest packages start first, so that none runs alone at the end. The failure table's watcher needs a core, so
 # it runs together with the packages that wait most.
-readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/client/stores ./chaos/e2e/manual ./pgmgr ./chaos/hosts ./chaos/soak ./chaos/e2e/stores ./internal/sandbox/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
+readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/client/stores ./chaos/e2e/manual ./pgmgr/servertest ./chaos/hosts ./chaos/soak ./chaos/e2e/stores ./internal/sandbox/demo ./chaos/walk ./chaos/e2e/web ./chaos/e2e/clients)
 live_packages() {
 	go list "${LONG[@]}"
 	except "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest <<<./...

@@ -35,7 +35,7 @@ code=0
 
 # go test links a package only if the file in its -o is stale. The parts of scripts/test-all.sh share these files.
 readonly linked=${REGENT_TEST_SHARED:-$work}
-flock "$linked/lock" go test -vet=off -c -o "$linked/" "$package" ./pgmgr ./chaos/e2e/{lostrows,archive} ./cmd/regent-keeper/internal/guard
+flock "$linked/lock" go test -vet=off -c -o "$linked/" "$package" ./pgmgr/servertest ./chaos/e2e/{lostrows,archive} ./cmd/regent-keeper/internal/guard
 
 # run_tests runs go test, says which tests were skipped, and keeps why others failed for scripts/test.sh.
 run_tests() {
@@ -65,7 +65,7 @@ play() {
 	printf '\nPostgreSQL %s, %s\n' "$version" "$REGENT_POSTGRES"
 	if ! REGENT_VERSIONS=$work/rows run_tests -run "^$tests\$" "$package"; then code=1; fi
 	# Saving lost rows decodes each version's records, and the agent reads each version's WAL, wait events and settings.
-	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows|TestOnEachVersion.*)\$" ./pgmgr ./chaos/e2e/lostrows; then code=1; fi
+	if ! REGENT_TEST_ALL=yes run_tests -p 1 -run "^($lost_rows|TestOnEachVersion.*)\$" ./pgmgr/servertest ./chaos/e2e/lostrows; then code=1; fi
 	if ! REGENT_TEST_ALL=yes run_tests -run '^TestTitlesOfARealServer$' ./cmd/regent-keeper/internal/guard; then code=1; fi
 	# Versions differ in how they show a call of restore_command, and in whether they reload that setting.
 	if ! REGENT_TEST_ALL=yes run_tests -run '^TestAQuorumFailsOverWithASlowArchive$' ./chaos/e2e/archive; then code=1; fi

@@ -204,7 +204,7 @@ func driverParser(t *Tree) []Finding {
 	parsers := []string{"ParseConfig", "ParseConfigWithOptions", "Connect", "ConnectWithOptions"}
 	return t.each(t.code(), func(f *File, n ast.Node) string {
 		e, ok := n.(*ast.SelectorExpr)
-		if !ok || !strings.HasPrefix(f.Pkg, "internal/") && !strings.HasPrefix(f.Pkg, "pgmgr/internal/") ||
+		if !ok || !strings.HasPrefix(f.Pkg, "internal/") && !strings.HasPrefix(f.Pkg, "pgmgr") || f.Pkg == "pgmgr/pgtest" ||
 			strings.HasPrefix(f.Pkg, "internal/sandbox") || f.Pkg == "internal/base/pgclient" {
 			return ""
 		}

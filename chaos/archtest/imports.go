@@ -205,30 +205,13 @@ func arrows() []arrow {
 	}
 }
 
-// pgmgrLayers lets each package below pgmgr/internal import only those that come before it.
-func pgmgrLayers() (out []arrow) {
-	var order []string
-	for name := range strings.FieldsSeq(
-		"fail disk walread spec session monitor instance archive slots guard conffile server rejoin " +
-			"create observe readiness retained upgrade restore") {
-		order = append(order, "pgmgr/internal/"+name)
-	}
-	for i, pkg := range order {
-		out = append(out, arrow{
-			who: []string{pkg}, never: order[i+1:],
-			reason: "a part of pgmgr calls only the parts that docs/dev/ARCHITECTURE.md lists before it",
-		})
-	}
-	return out
-}
-
 func importRules() []Rule {
 	return []Rule{{
 		Name:   "imports",
 		Reason: "see docs/dev/ARCHITECTURE.md, section 2",
 		Check: func(t *Tree) []Finding {
 			var out []Finding
-			for _, a := range append(arrows(), pgmgrLayers()...) {
+			for _, a := range arrows() {
 				out = append(out, a.check(t)...)
 			}
 			return out

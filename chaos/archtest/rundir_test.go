@@ -1,6 +1,7 @@
 package archtest
 
 import (
+	"cmp"
 	"go/ast"
 	"go/types"
 	"os"
@@ -46,10 +47,16 @@ func runDirFiles(tree *Tree) map[string]string {
 	product := slices.DeleteFunc(tree.code(), func(f *File) bool { return others.MatchString(f.Path) })
 	values := map[[2]string]ast.Expr{}
 	for _, f := range product {
-		for n := range ast.Preorder(f.AST) {
-			if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == len(v.Names) {
-				for i, name := range v.Names {
-					values[[2]string{f.Pkg, name.Name}] = v.Values[i]
+		for _, d := range f.AST.Decls {
+			scope := f.Pkg
+			if _, local := d.(*ast.FuncDecl); local {
+				scope = f.Path
+			}
+			for n := range ast.Preorder(d) {
+				if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == len(v.Names) {
+					for i, name := range v.Names {
+						values[[2]string{scope, name.Name}] = v.Values[i]
+					}
 				}
 			}
 		}
@@ -63,7 +70,7 @@ func runDirFiles(tree *Tree) map[string]string {
 		case *ast.BinaryExpr:
 			return text(f, pkg, e.X) + text(f, pkg, e.Y)
 		case *ast.Ident:
-			return text(f, pkg, values[[2]string{pkg, e.Name}])
+			return text(f, pkg, cmp.Or(values[[2]string{f.Path, e.Name}], values[[2]string{pkg, e.Name}]))
 		case *ast.SelectorExpr:
 			other, _, _ := f.callee(e)
 			return text(f, strings.TrimPrefix(other, Module+"/"), e.Sel)
@@ -91,7 +98,7 @@ func runDirFiles(tree *Tree) map[string]string {
 			case *ast.CallExpr:
 				callee, i := types.ExprString(n.Fun), slices.IndexFunc(n.Args, isRunDir)
 				switch {
-				case strings.HasPrefix(callee, "in.lock"), strings.HasSuffix(callee, ".Beside"):
+				case callee == "m.takeLock", callee == "m.lockAgainstAll", strings.HasSuffix(callee, ".Beside"):
 					name = text(f, f.Pkg, n.Args[min(1, len(n.Args)-1)])
 				case i >= 0 && i+1 < len(n.Args) && !strings.Contains(strings.ToLower(callee), "log."):
 					name = text(f, f.Pkg, n.Args[i+1])

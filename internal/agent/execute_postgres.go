@@ -11,6 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // forever means "until it is cancelled". The state machine decides how long a start or a stop may take.
@@ -65,7 +66,7 @@ func (a *Agent) perform(ctx context.Context, o fsm.Ordered, r *events.Result) er
 	pg := a.opt.Postgres
 	switch act := o.Action.(type) {
 	case fsm.Bootstrap:
-		return pg.Bootstrap(ctx)
+		return pg.Bootstrap(ctx, restore.New(pg).PlanBootstrap)
 	case fsm.PostBootstrap:
 		return pg.PostBootstrap(ctx)
 	case fsm.Clone:

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // job is one invocation.
@@ -69,7 +69,7 @@ func (j *job) backUp(ctx context.Context) error {
 	}
 	c, unread := j.view(ctx)
 	skip, err := j.needless(c, unread)
-	var catalog *pgmgr.Catalog
+	var catalog *restore.Catalog
 	if !skip {
 		catalog, err = j.makeBackup(ctx, c, server)
 	}
@@ -81,14 +81,14 @@ func (j *job) backUp(ctx context.Context) error {
 }
 
 // makeBackup returns the catalog that has the new backup, or nil if that can't be read.
-func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) (catalog *pgmgr.Catalog, err error) {
+func (j *job) makeBackup(ctx context.Context, c session.Cluster, server server) (catalog *restore.Catalog, err error) {
 	began, kind := time.Now(), j.chooseType(ctx, c)
 	j.finishPromotion(ctx, server)
 	run := health.BackupRun{Member: j.config.Name, System: server.System, Timeline: server.timeline(), LSN: server.LSN}
 	run.Repository = j.repository()
 	damage, err := j.runTool(ctx, kind)
 	run.Ended = time.Now().UTC()
-	made, reported := pgmgr.ListedBackup{}, damage
+	made, reported := restore.ListedBackup{}, damage
 	if err == nil {
 		catalog, _ = j.catalog(ctx) // lookIntoRepository reports it
 		made, reported = j.made(ctx, catalog, began)

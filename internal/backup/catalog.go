@@ -12,7 +12,7 @@ import (
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 const (
@@ -23,10 +23,10 @@ const (
 )
 
 // catalog returns nil if the tool is not pgBackRest.
-func (j *job) catalog(ctx context.Context) (*pgmgr.Catalog, error) {
+func (j *job) catalog(ctx context.Context) (*restore.Catalog, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
-	return cutover.LocalServer(ctx, j.config).ReadCatalog(ctx, j.app.Env.Log)
+	return restore.ReadCatalog(ctx, cutover.LocalServer(ctx, j.config), j.app.Env.Log)
 }
 
 // known merges the store's record with this host's.
@@ -59,8 +59,8 @@ func (j *job) chooseType(ctx context.Context, c session.Cluster) string {
 // whyFull returns "" if a differential backup can build on the last full one. due is when the latest day for those began.
 //
 // A failover needs no full backup: on another timeline, pgBackRest compares the files by their content.
-func whyFull(all []pgmgr.ListedBackup, due time.Time, view events.ClusterView, unrestorable []string) string {
-	var last, before pgmgr.ListedBackup
+func whyFull(all []restore.ListedBackup, due time.Time, view events.ClusterView, unrestorable []string) string {
+	var last, before restore.ListedBackup
 	for _, b := range all {
 		if b.Type == "full" && (last.Label == "" || b.Repository <= last.Repository) { // backups go to the first repository
 			last, before = b, last
@@ -95,13 +95,13 @@ func whyFullByRecord(seen health.Restorable, last health.BackupRun, due time.Tim
 
 // made returns the backup that has begun since a time, or zero. lines report its damaged files as the tool's warnings do,
 // which a quiet tool doesn't print, and a differential backup doesn't repeat.
-func (j *job) made(ctx context.Context, catalog *pgmgr.Catalog, since time.Time) (b pgmgr.ListedBackup, lines []string) {
+func (j *job) made(ctx context.Context, catalog *restore.Catalog, since time.Time) (b restore.ListedBackup, lines []string) {
 	if catalog == nil || len(catalog.Backups) == 0 {
 		return b, nil
 	}
 	switch b = catalog.Backups[len(catalog.Backups)-1]; {
 	case b.Began.Before(since.Truncate(time.Second)):
-		return pgmgr.ListedBackup{}, nil
+		return restore.ListedBackup{}, nil
 	case !b.Damaged:
 		return b, nil
 	}
@@ -123,8 +123,8 @@ func (j *job) made(ctx context.Context, catalog *pgmgr.Catalog, since time.Time)
 // restorable returns the catalog, and what follows from it. The catalog may be there despite an error. Only the run that makes
 // backups may conclude that there are none, because any other host may lack the share. It reads the catalog if that is nil.
 func (j *job) restorable(
-	ctx context.Context, catalog *pgmgr.Catalog, known health.BackupRecord,
-) (_ *pgmgr.Catalog, r health.Restorable, err error) {
+	ctx context.Context, catalog *restore.Catalog, known health.BackupRecord,
+) (_ *restore.Catalog, r health.Restorable, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
 	r.Seen = time.Now().UTC()
@@ -156,11 +156,11 @@ func (j *job) restorable(
 }
 
 // trusted returns what a look may build on. --list builds on nothing.
-func (j *job) trusted(last health.Restorable) (before pgmgr.Reach) {
+func (j *job) trusted(last health.Restorable) (before restore.Reach) {
 	if !j.reads {
 		before.Mark = last.Mark
 		for _, p := range last.Periods {
-			before.Periods = append(before.Periods, pgmgr.Period(p))
+			before.Periods = append(before.Periods, restore.Period(p))
 		}
 	}
 	return before
@@ -172,7 +172,7 @@ func (j *job) recordRestorable(ctx context.Context, r health.Restorable) error {
 }
 
 // lookIntoRepository records what can be restored. It only warns, because the backup doesn't depend on that.
-func (j *job) lookIntoRepository(ctx context.Context, catalog *pgmgr.Catalog) {
+func (j *job) lookIntoRepository(ctx context.Context, catalog *restore.Catalog) {
 	j.looked = time.Now()
 	c, _ := j.view(ctx) // then this host's record applies
 	catalog, r, err := j.restorable(ctx, catalog, j.known(c))

@@ -11,13 +11,13 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 func TestWhenADifferentialBackupWillNotDo(t *testing.T) {
 	sunday := time.Date(2027, 1, 3, 0, 0, 0, 0, time.UTC)
 	type world struct {
-		all          []pgmgr.ListedBackup
+		all          []restore.ListedBackup
 		view         events.ClusterView
 		unrestorable []string
 	}
@@ -41,7 +41,7 @@ func TestWhenADifferentialBackupWillNotDo(t *testing.T) {
 		var w world
 		for i, label := range []string{"old", "new"} {
 			at := sunday.AddDate(0, 0, 7*(i-1))
-			w.all = append(w.all, pgmgr.ListedBackup{
+			w.all = append(w.all, restore.ListedBackup{
 				Label: label, Type: "full", Repository: 1, Began: at, Ended: at, Timeline: 1, LSN: 100, Present: true,
 			})
 		}
@@ -90,7 +90,7 @@ func TestOneStandbyVerifiesWhenItIsDue(t *testing.T) {
 func TestTheListSaysWhatCanBeRestored(t *testing.T) {
 	at := time.Date(2027, 1, 3, 2, 30, 0, 0, time.UTC)
 	l := listing{
-		Backups: listed([]pgmgr.ListedBackup{
+		Backups: listed([]restore.ListedBackup{
 			{Label: "1F", Type: "full", Set: "1F", Ended: at, Timeline: 1, Size: 5 << 30, Stored: 1 << 30, Present: true},
 			{Label: "2F_3D", Type: "diff", Set: "2F", Ended: at, Timeline: 2, Present: true, Damaged: true},
 		}, []string{"2F"}),

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // listing is the output of --list. Backups and Restorable are nil if the tool can't tell.
@@ -74,7 +74,7 @@ func (j *job) list(ctx context.Context, format string) error {
 	return nil
 }
 
-func listed(all []pgmgr.ListedBackup, unrestorable []string) []listedBackup {
+func listed(all []restore.ListedBackup, unrestorable []string) []listedBackup {
 	list := []listedBackup{}
 	for _, b := range all {
 		list = append(list, listedBackup{

@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 const (
@@ -98,7 +98,7 @@ func (j *job) verify(ctx context.Context) error {
 }
 
 // chooseBackup returns the backup to verify, which is zero if the repository doesn't list it.
-func (j *job) chooseBackup(ctx context.Context) (b pgmgr.ListedBackup, latest bool) {
+func (j *job) chooseBackup(ctx context.Context) (b restore.ListedBackup, latest bool) {
 	latest = j.set == ""
 	if catalog, _ := j.catalog(ctx); catalog != nil { // the restore reports an error
 		for _, listed := range catalog.Backups {
@@ -191,7 +191,7 @@ func (j *job) whyNoVerification(c session.Cluster, now time.Time) string {
 }
 
 // restoreAndCheck returns the result without its end, member and cause.
-func (j *job) restoreAndCheck(ctx context.Context, space *workspace, b pgmgr.ListedBackup) (health.Verification, error) {
+func (j *job) restoreAndCheck(ctx context.Context, space *workspace, b restore.ListedBackup) (health.Verification, error) {
 	c, _ := j.view(ctx) // the system identifier is optional
 	v, err := j.tryTwice(b, func(set string) (string, bool, error) { return j.attempt(ctx, space, set, b.Size) })
 	v.System = c.Initialize.SystemID
@@ -199,7 +199,7 @@ func (j *job) restoreAndCheck(ctx context.Context, space *workspace, b pgmgr.Lis
 }
 
 // tryTwice marks a backup only if two restores have failed, and both errors are about the backup.
-func (j *job) tryTwice(b pgmgr.ListedBackup, attempt func(set string) (string, bool, error)) (health.Verification, error) {
+func (j *job) tryTwice(b restore.ListedBackup, attempt func(set string) (string, bool, error)) (health.Verification, error) {
 	label, restored, err := attempt(j.set)
 	v := health.Verification{Backup: label}
 	switch {
@@ -223,7 +223,7 @@ func (j *job) attempt(ctx context.Context, space *workspace, set string, size in
 	if err := checkRoom(parent, size+size/20); err != nil {
 		return "", false, err
 	}
-	o := pgmgr.SideRestore{Port: cfg.Port%65535 + 1}
+	o := restore.SideRestore{Port: cfg.Port%65535 + 1}
 	if o.Dir, err = space.make(parent, j.config.Scope+"/"+string(j.config.Name)); err != nil {
 		return "", false, err
 	}

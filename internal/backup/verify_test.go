@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // newJob returns a job on a host that has that record, and its output.
@@ -86,7 +86,7 @@ func TestOnlyAFactAboutTheBackupMarksIt(t *testing.T) {
 		{damaged, "passes", false},
 	} {
 		j, _ := newJob(t, health.BackupRecord{})
-		v, err := j.tryTwice(pgmgr.ListedBackup{}, func(set string) (string, bool, error) {
+		v, err := j.tryTwice(restore.ListedBackup{}, func(set string) (string, bool, error) {
 			switch {
 			case set == "":
 				return "1F", false, errors.New(c.first)

@@ -45,7 +45,7 @@ func (p Postgres) WriteNote(n cutover.Note) error {
 // binDir returns the directory of the PostgreSQL binaries that match the data's version. It prefers the configured one.
 // It reads only BinDir, BinName and DataDir of file.
 func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
-	major := cmp.Or(file.DataMajor(), n.Has.Major)
+	major := cmp.Or(file.DataVersion(), n.Has.Major)
 	dir, known := n.Programs[major]
 	if !known {
 		return file.BinDir
@@ -53,7 +53,7 @@ func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 	if !trusted.Binary(filepath.Join(file.BinDir, cmp.Or(file.BinName["postgres"], "postgres"))) {
 		return dir
 	}
-	if has, err := file.ProgramsMajor(ctx); err == nil && has == major {
+	if has, err := pgmgr.ProgramsMajor(ctx, file); err == nil && has == major {
 		return file.BinDir
 	}
 	return dir

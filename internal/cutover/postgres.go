@@ -12,6 +12,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
+	"github.com/pgregent/regent/pgmgr/retained"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // Postgres is the real Host.
@@ -54,11 +57,16 @@ func (p Postgres) Server(ctx context.Context, config []byte, n cutover.Note) (Se
 		}
 	}
 	s.Manager, err = pgmgr.New(cfg, p.Keeper, p.Log)
+	s.Restorer = restore.New(s.Manager)
+	s.Upgrader, s.Store = s.Restorer.Upgrader, s.Restorer.Retained
 	return s, err
 }
 
 type server struct {
 	*pgmgr.Manager
+	*restore.Restorer
+	*upgrade.Upgrader
+	*retained.Store
 	host Postgres
 	note cutover.Note
 	cfg  pgmgr.Config
@@ -75,7 +83,7 @@ func (s *server) Stamp() string {
 	return s.cfg.Stamp()
 }
 
-func (s *server) DataBytes() int64 { return s.cfg.DataBytes() }
+func (s *server) DataBytes() int64 { return retained.DataBytes(s.cfg) }
 
 func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has string) (found events.Findings) {
 	switch p.Kind {
@@ -127,7 +135,7 @@ func (s *server) Reach(ctx context.Context) cutover.Reach {
 }
 
 func (s *server) Upgrade(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge) (cutover.Made, error) {
-	made, err := s.Manager.Upgrade(ctx, c.To.ID, c.Upgrade, g)
+	made, err := s.Upgrader.Upgrade(ctx, c.To.ID, c.Upgrade, g)
 	dir, _ := s.Shelf(c.To.ID)
 	result := described(made, dir)
 	if err != nil || !c.Links() {
@@ -158,7 +166,7 @@ func (s *server) Restore(ctx context.Context, c *cutover.Change, g *pgmgr.Gauge)
 	return described(made, s.cfg.DataDir), err
 }
 
-func described(m pgmgr.Made, dataDir string) cutover.Made {
+func described(m retained.Made, dataDir string) cutover.Made {
 	return cutover.Made{
 		System: m.System, Timeline: m.Timeline, Bytes: m.Bytes, Result: m.Result, Gap: m.Gap,
 		Control: pgmgr.ControlSum(dataDir),
@@ -170,12 +178,12 @@ func (s *server) Programs(ctx context.Context, g cutover.Generation) (map[int]st
 	if g.Major == 0 {
 		return found, nil
 	}
-	if major := s.cfg.DataMajor(); major != 0 {
+	if major := s.cfg.DataVersion(); major != 0 {
 		found[major] = s.cfg.BinDir
 	}
 	tried := s.cfg
 	for _, tried.BinDir = range []string{s.configured, cmp.Or(s.note.Programs[g.Major], g.BinDir), g.BinDir} {
-		if major, err := tried.ProgramsMajor(ctx); err == nil && major == g.Major {
+		if major, err := pgmgr.ProgramsMajor(ctx, tried); err == nil && major == g.Major {
 			found[major] = tried.BinDir
 			return found, nil
 		}

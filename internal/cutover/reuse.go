@@ -7,6 +7,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // These steps let a standby build its new data from its own relation files, after an upgrade with --link.
@@ -36,7 +37,7 @@ func (j *job) dropMirror(context.Context) error {
 
 func (j *job) reuse(ctx context.Context) error {
 	c := j.change
-	o := pgmgr.ReuseOptions{From: c.From.ID, To: c.To.ID, KeepOld: c.Fallback == j.Name}
+	o := upgrade.ReuseOptions{From: c.From.ID, To: c.To.ID, KeepOld: c.Fallback == j.Name}
 	primary, _ := dcs.Decode(j.view).Member(c.Primary)
 	var known bool
 	if o.Source, known = primary.Upstream(); !known {
@@ -64,7 +65,7 @@ func (j *job) reuse(ctx context.Context) error {
 func (j *job) abandonReuse(ctx context.Context) error {
 	j.Log.Warn("this standby doesn't reuse its files", "reason", j.Why)
 	if err := j.pg.AbandonReuse(ctx,
-		pgmgr.ReuseOptions{From: j.change.From.ID, To: j.Note().Has.ID, KeepOld: j.change.Fallback == j.Name}); err != nil {
+		upgrade.ReuseOptions{From: j.change.From.ID, To: j.Note().Has.ID, KeepOld: j.change.Fallback == j.Name}); err != nil {
 		return err
 	}
 	if err := j.report(ctx, func(r *cutover.Report) { r.NotReused = j.Why }); err != nil {

@@ -6,6 +6,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // Host is a member's disk and PostgreSQL.
@@ -50,8 +51,8 @@ type Server interface {
 
 	MirrorRelations(ctx context.Context, generation string, g *pgmgr.Gauge) error
 	DropMirror(generation string) error
-	ReuseFiles(ctx context.Context, o pgmgr.ReuseOptions, g *pgmgr.Gauge) error
-	AbandonReuse(ctx context.Context, o pgmgr.ReuseOptions) error
+	ReuseFiles(ctx context.Context, o upgrade.ReuseOptions, g *pgmgr.Gauge) error
+	AbandonReuse(ctx context.Context, o upgrade.ReuseOptions) error
 	DropSeed() error
 
 	PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/upgrade"
 )
 
 // data is a data directory.
@@ -257,7 +258,7 @@ func (n *node) DropMirror(string) error {
 	return n.do(n.w.ctx, "drop the mirror", always(func() { n.mirror = false }))
 }
 
-func (n *node) ReuseFiles(ctx context.Context, o pgmgr.ReuseOptions, _ *pgmgr.Gauge) error {
+func (n *node) ReuseFiles(ctx context.Context, o upgrade.ReuseOptions, _ *pgmgr.Gauge) error {
 	var old *data
 	return n.do(ctx, "reuse", func() error {
 		p := n.w.primary()
@@ -276,7 +277,7 @@ func (n *node) ReuseFiles(ctx context.Context, o pgmgr.ReuseOptions, _ *pgmgr.Ga
 	}, always(func() { n.dir.half = false }))
 }
 
-func (n *node) AbandonReuse(ctx context.Context, _ pgmgr.ReuseOptions) error {
+func (n *node) AbandonReuse(ctx context.Context, _ upgrade.ReuseOptions) error {
 	return n.do(ctx, "abandon the reuse", always(func() {
 		if n.dir != nil && n.dir.half {
 			n.dir = nil

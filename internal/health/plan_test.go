@@ -102,8 +102,9 @@ func textsOfTheProduct(t *testing.T) (texts []string) {
 		}
 		return "x"
 	}
-	for _, dir := range []string{".", "../client/restclient", "doctor", "../cli/patronictl", "../agent/api", "../../fsm/succession",
-		"../../pgmgr/internal/readiness"} {
+	readiness, _ := filepath.Glob("../../pgmgr/readiness*.go") // the pattern is valid
+	for _, dir := range append(readiness, ".", "../client/restclient", "doctor", "../cli/patronictl", "../agent/api",
+		"../../fsm/succession") {
 		err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") || path == "plan_advice.go" {
 				return err

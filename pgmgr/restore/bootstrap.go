@@ -9,16 +9,14 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // PlanBootstrap says how the bootstrap method is to run. Unless it has a recovery target of its own, it runs as a restore does.
 // A gap in the archive is then an error: nobody watches a bootstrap, and the new cluster would look complete.
-func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (source create.Source, err error) {
+func (m *Restorer) PlanBootstrap(ctx context.Context, cfg pgmgr.Config) (source pgmgr.BootstrapSource, err error) {
 	var o events.RestoreOptions
 	if cfg.BootstrapTarget != nil {
 		o = *cfg.BootstrapTarget
@@ -41,21 +39,21 @@ func (m *Manager) PlanBootstrap(ctx context.Context, cfg spec.Config) (source cr
 			"set postgresql.bin_dir to that version if it has a backup, or restore to a time before the upgrade", k.Label, k.successor)
 	}
 	plan.live = true // the other cluster may still run
-	finish := func(ctx context.Context, cfg spec.Config, recovery map[string]string) error {
+	finish := func(ctx context.Context, cfg pgmgr.Config, recovery map[string]string) error {
 		return m.finishBootstrap(ctx, cfg, plan, o, recovery)
 	}
-	return create.Source{Method: plan.method, Recover: finish}, withSettings(err)
+	return pgmgr.BootstrapSource{Method: plan.method, Recover: finish}, withSettings(err)
 }
 
-func (m *Manager) finishBootstrap(
-	ctx context.Context, cfg spec.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
+func (m *Restorer) finishBootstrap(
+	ctx context.Context, cfg pgmgr.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
 ) error {
 	cfg.AfterRecovery = configuredPasswords(cfg)
 	if o.Detach {
 		cfg.AfterRecovery += ";" + detachSubscriptions
 	}
 	defer endRetrying(cfg)
-	if len(recovery) > 0 || disk.Exists(cfg.DataPath(spec.BackupLabel)) { // a setting would make any other data recover
+	if len(recovery) > 0 || disk.Exists(cfg.DataPath(pgmgr.BackupLabel)) { // a setting would make any other data recover
 		if err := m.retry(ctx, cfg, recovery); err != nil {
 			return err
 		}
@@ -63,10 +61,10 @@ func (m *Manager) finishBootstrap(
 	if cfg.BootstrapTarget == nil && (hasTarget(recovery) || recovery["restore_command"] == "") {
 		return m.settleAsAsked(ctx, cfg, plan, o, recovery)
 	}
-	if err := instance.KeepRestoredCache(cfg); err != nil {
+	if err := pgmgr.KeepRestoredCache(cfg); err != nil {
 		m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
 	}
-	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, new(instance.Gauge))
+	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, new(pgmgr.Gauge))
 	switch {
 	case err != nil:
 		return withSettings(err)
@@ -81,8 +79,8 @@ func (m *Manager) finishBootstrap(
 }
 
 // settleAsAsked leaves the target and the timeline to the method, once the archive is known to have one history for the backup.
-func (m *Manager) settleAsAsked(
-	ctx context.Context, cfg spec.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
+func (m *Restorer) settleAsAsked(
+	ctx context.Context, cfg pgmgr.Config, plan RestorePlan, o events.RestoreOptions, recovery map[string]string,
 ) error {
 	if recovery["restore_command"] != "" {
 		began, _, taken, err := m.checkpointOf(ctx, cfg.DataDir)
@@ -94,13 +92,13 @@ func (m *Manager) settleAsAsked(
 			return withSettings(err)
 		}
 	}
-	err := m.Create.SettleOrPause(ctx, cfg, recovery)
+	err := m.SettleOrPause(ctx, cfg, recovery)
 	return cmp.Or(mustHaveRead(cfg), err)
 }
 
 func hasTarget(recovery map[string]string) bool {
 	return slices.ContainsFunc(pgconf.RecoveryTargets(), func(name string) bool {
-		value, _ := spec.ParameterIn(recovery, name)
+		value, _ := pgmgr.ParameterIn(recovery, name)
 		return value != ""
 	})
 }

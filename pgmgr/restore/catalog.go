@@ -12,8 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // Catalog is what pgBackRest's repositories have for a member.
@@ -49,8 +48,8 @@ type ListedBackup struct {
 }
 
 // ReadCatalog asks the tool that a restore would use. It returns nil if that is not pgBackRest. It needs no running server.
-func ReadCatalog(ctx context.Context, cfg spec.Config, log *slog.Logger) (*Catalog, error) {
-	cfg = cfg.OfRole(spec.RolePrimary)
+func ReadCatalog(ctx context.Context, cfg pgmgr.Config, log *slog.Logger) (*Catalog, error) {
+	cfg = cfg.OfRole(pgmgr.RolePrimary)
 	cfg.RunDir = "/" // the working directory of its tools
 	method, err := restoreMethod(cfg, events.RestoreOptions{})
 	line, ok := AsBackRest(method)
@@ -68,7 +67,7 @@ func ReadCatalog(ctx context.Context, cfg spec.Config, log *slog.Logger) (*Catal
 	if c.Partial != nil && (len(s.Repo) < 2 || backrest.Stanza{Repo: s.Repo[:1]}.Unreadable() != nil) {
 		return nil, fmt.Errorf("pgBackRest cannot read the stanza %s: %w", s.Name, c.Partial)
 	}
-	c.own = New(instance.Offline(cfg, log)).ReadOwn(ctx, events.RestoreOptions{})
+	c.own = New(pgmgr.Offline(cfg, log)).ReadOwn(ctx, events.RestoreOptions{})
 	if c.own.Timeline == 0 {
 		return nil, errors.New("this member has no data to compare the backups with: ask another member")
 	}

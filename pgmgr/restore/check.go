@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/retained"
 	"github.com/pgregent/regent/pgmgr/upgrade"
@@ -23,7 +22,7 @@ import (
 
 // CheckRestore checks whether this member can take part in a restore. Its server need not run. On the member that
 // restores, Bytes is the backup's size, if the tool reports it.
-func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, restores bool) events.Findings {
+func (m *Restorer) CheckRestore(ctx context.Context, o events.RestoreOptions, restores bool) events.Findings {
 	cfg := m.Config()
 	f := events.Findings{Bytes: retained.DataBytes(cfg)}
 	tight := retained.CheckRetention(cfg, &f)
@@ -86,7 +85,7 @@ func (m *Manager) CheckRestore(ctx context.Context, o events.RestoreOptions, res
 }
 
 // checkCourse names the timeline. If the backup is not known yet, it assumes one of this cluster.
-func (m *Manager) checkCourse(ctx context.Context, plan RestorePlan, o events.RestoreOptions, f *events.Findings) {
+func (m *Restorer) checkCourse(ctx context.Context, plan RestorePlan, o events.RestoreOptions, f *events.Findings) {
 	if plan.course != nil {
 		f.Note("the recovery will follow %s", plan.course)
 		f.Notes = append(f.Notes, plan.course.notes()...)
@@ -103,7 +102,7 @@ func (m *Manager) checkCourse(ctx context.Context, plan RestorePlan, o events.Re
 	c, err := chronology{
 		own: plan.own, backups: []sighting{{plan.own.Timeline, time.Now()}},
 		archived: func(tl events.Timeline) (pgdata.Lineage, bool) {
-			return takeHistory(m.Archive.FetchArchived(ctx, m.Config(), pgdata.HistoryFile(tl)))
+			return takeHistory(m.FetchArchived(ctx, m.Config(), pgdata.HistoryFile(tl)))
 		},
 	}.choose(o, named)
 	switch {
@@ -127,7 +126,7 @@ func (m *Manager) checkCourse(ctx context.Context, plan RestorePlan, o events.Re
 }
 
 // CheckRoom compares the backup with the free space of all disks that it goes to. It refuses only what can't fit.
-func CheckRoom(c spec.Config, plan RestorePlan, f *events.Findings, restores bool) {
+func CheckRoom(c pgmgr.Config, plan RestorePlan, f *events.Findings, restores bool) {
 	var free, used int64
 	seen := map[uint64]bool{}
 	for _, place := range append([]string{c.Home()}, plan.Locations...) {
@@ -149,14 +148,14 @@ func CheckRoom(c spec.Config, plan RestorePlan, f *events.Findings, restores boo
 }
 
 // CheckLocations finds the tablespace locations that pgBackRest would refuse.
-func CheckLocations(c spec.Config, plan RestorePlan, f *events.Findings) {
-	others, err := instance.FindOthersTablespaces(c)
+func CheckLocations(c pgmgr.Config, plan RestorePlan, f *events.Findings) {
+	others, err := pgmgr.FindOthersTablespaces(c)
 	if err != nil && len(plan.Locations) > 0 {
 		f.Refuse("cannot tell whether another server on this host uses the backup's tablespace locations: %v", err)
 	}
 	for _, dir := range plan.Locations {
 		own := slices.ContainsFunc(retained.ExternalDirs(c), func(o retained.ExternalDir) bool { return o.Place == disk.RealPath(dir) }) ||
-			spec.Within(dir, c.DataDir)
+			pgmgr.PathWithin(dir, c.DataDir)
 		there := retained.ExternalDir{Place: dir, Prefix: retained.TablespacePrefix(plan.Backup.Major)}.Entries()
 		switch {
 		case slices.Contains(others, disk.RealPath(dir)) && len(there) > 0:
@@ -184,7 +183,7 @@ func NearestExisting(path string) string {
 
 // checkOwnStart tries this member's configuration on an empty cluster. A failure forbids the restore only if the
 // configuration files are outside the data directory. Otherwise the backup brings its own.
-func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
+func (m *Restorer) checkOwnStart(ctx context.Context, f *events.Findings) {
 	cfg := m.Config()
 	if cfg.DataVersion() == 0 {
 		f.Note("not checked, because this member has no data: whether PostgreSQL starts with its configuration")
@@ -192,11 +191,11 @@ func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
 	}
 	cfg.RunDir = filepath.Join(cfg.RunDir, "restore-check")
 	cfg.DataDir = filepath.Join(cfg.RunDir, "data")
-	scratch := instance.Offline(cfg, m.Log)
+	scratch := pgmgr.Offline(cfg, m.Log)
 	err := errors.Join(os.MkdirAll(cfg.RunDir, 0o700), scratch.EndLeftovers(ctx), os.RemoveAll(cfg.DataDir))
 	defer func() { _ = os.RemoveAll(cfg.RunDir) }() // the next check removes it too
 	if err == nil {
-		_, err = scratch.Run(ctx, instance.Tool{Name: "initdb", Commands: true, Args: []string{
+		_, err = scratch.RunTool(ctx, pgmgr.Tool{Name: "initdb", Commands: true, Args: []string{
 			"--pgdata=" + cfg.DataDir, "--username=" + cfg.Superuser.Username, "--auth=reject",
 			"--no-sync", "--locale=C", "--wal-segsize=1",
 		}})
@@ -205,7 +204,7 @@ func (m *Manager) checkOwnStart(ctx context.Context, f *events.Findings) {
 		f.Note("not checked: whether PostgreSQL starts with this member's configuration (%v)", err)
 		return
 	}
-	switch err := m.Upgrade.TryStarts(ctx, scratch, f); {
+	switch err := m.Upgrader.TryStarts(ctx, scratch, f); {
 	case err == nil:
 	case cfg.ConfApart():
 		f.Refuse("PostgreSQL doesn't start with this member's configuration: %v", err)

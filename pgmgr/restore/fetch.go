@@ -12,9 +12,8 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // PostgreSQL takes any failure of restore_command for the end of the archive. So a restore wraps the command in a loop that
@@ -23,11 +22,11 @@ import (
 // retrySeconds is how long a file is retried. Then the recovery ends, and unreadFile has the file's name.
 const retrySeconds = 60
 
-func unreadFile(c spec.Config) string { return filepath.Join(c.RunDir, "restore.unread") }
-func scriptFile(c spec.Config) string { return filepath.Join(c.RunDir, "restore.sh") }
+func unreadFile(c pgmgr.Config) string { return filepath.Join(c.RunDir, "restore.unread") }
+func scriptFile(c pgmgr.Config) string { return filepath.Join(c.RunDir, "restore.sh") }
 
 // endRetrying removes the files of a retrying command, which may have a password. The next restore replaces what stays.
-func endRetrying(c spec.Config) { _, _ = os.Remove(scriptFile(c)), os.Remove(unreadFile(c)) }
+func endRetrying(c pgmgr.Config) { _, _ = os.Remove(scriptFile(c)), os.Remove(unreadFile(c)) }
 
 // archiveGet matches a plain call of pgBackRest, which exits with 1 only for a file that the archive lacks.
 var archiveGet = regexp.MustCompile(`^\S*pgbackrest [^|;&\n]*archive-get [^|;&\n]*$`)
@@ -36,7 +35,7 @@ var archiveGet = regexp.MustCompile(`^\S*pgbackrest [^|;&\n]*archive-get [^|;&\n
 //
 // The exit codes of other tools say nothing. There, a file is missing if the command fails for it both before and after it has
 // delivered the backup's first segment. Only if the backup has brought that one itself, the archive may rightly lack it.
-func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string, env ...string) (string, error) {
+func (m *Restorer) retrying(ctx context.Context, cfg pgmgr.Config, command string, env ...string) (string, error) {
 	plain := archiveGet.MatchString(command)
 	if len(env) > 0 {
 		command = "export " + strings.Join(env, " ") + "; " + cmp.Or(command, "false")
@@ -52,7 +51,7 @@ func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string,
 	if !plain {
 		first := control.WALFile(control.CheckpointTL, control.RedoLSN)
 		if disk.Exists(cfg.WALPath(first)) {
-			if there, err := m.Archive.InArchive(ctx, cfg, command, first); err != nil || !there {
+			if there, err := m.InArchive(ctx, cfg, command, first); err != nil || !there {
 				return command, err
 			}
 		}
@@ -68,7 +67,7 @@ func (m *Manager) retrying(ctx context.Context, cfg spec.Config, command string,
 
 // byFile returns a short restore_command that runs a long one. PostgreSQL 12 cuts it at 1,024 bytes. PostgreSQL's names and paths
 // are plain, so sed can fill them in.
-func byFile(cfg spec.Config, command string) (string, error) {
+func byFile(cfg pgmgr.Config, command string) (string, error) {
 	file := scriptFile(cfg)
 	script := strings.NewReplacer("%%", "%", "%f", "@wal-f@", "%p", "@wal-p@", "%r", "@wal-r@").Replace(command)
 	return `script=$(sed 's|@wal-f@|%f|g; s|@wal-p@|%p|g; s|@wal-r@|%r|g' ` + strings.ReplaceAll(shellquote.Join(file), "%", "%%") +
@@ -76,16 +75,16 @@ func byFile(cfg spec.Config, command string) (string, error) {
 }
 
 // retry makes a recovery's restore_command a retrying one.
-func (m *Manager) retry(ctx context.Context, cfg spec.Config, recovery map[string]string) error {
+func (m *Restorer) retry(ctx context.Context, cfg pgmgr.Config, recovery map[string]string) error {
 	version, err := m.ServerVersion(ctx)
 	if err == nil {
-		recovery["restore_command"], err = m.retrying(ctx, cfg, create.RestoreCommand(cfg, version, recovery))
+		recovery["restore_command"], err = m.retrying(ctx, cfg, pgmgr.RestoreCommand(cfg, version, recovery))
 	}
 	return err
 }
 
 // unread describes the file that a retrying command has given up on, or returns "".
-func unread(c spec.Config) (string, error) {
+func unread(c pgmgr.Config) (string, error) {
 	name, err := disk.ReadIfThere(unreadFile(c))
 	if err != nil || len(name) == 0 {
 		return "", err
@@ -95,7 +94,7 @@ func unread(c spec.Config) (string, error) {
 }
 
 // mustHaveRead is unread as an error.
-func mustHaveRead(c spec.Config) error {
+func mustHaveRead(c pgmgr.Config) error {
 	why, err := unread(c)
 	if why != "" {
 		return errors.New(why)

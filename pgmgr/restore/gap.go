@@ -8,11 +8,8 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -25,8 +22,8 @@ const missedTarget = "recovery ended before configured recovery target was reach
 
 // stoppedShort explains why a recovery to the end of the archive missed some WAL, or returns "" if there is no sign of
 // that. PostgreSQL treats the first missing segment as the end.
-func (m *Manager) stoppedShort(
-	ctx context.Context, cfg spec.Config, recovery map[string]string, o events.RestoreOptions, plan RestorePlan, log recoveryLog,
+func (m *Restorer) stoppedShort(
+	ctx context.Context, cfg pgmgr.Config, recovery map[string]string, o events.RestoreOptions, plan RestorePlan, log recoveryLog,
 ) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
@@ -51,7 +48,7 @@ func (m *Manager) stoppedShort(
 		lacks = fmt.Sprintf("the archive lacks valid WAL from %s on, in segment %s", end, h.Segment(end))
 	} else if err == nil && later != "" && recent {
 		var since bool // both were archived after the recovery had ended
-		if since, err = m.Archive.InArchive(ctx, cfg, command, h.Segment(end)); since {
+		if since, err = m.InArchive(ctx, cfg, command, h.Segment(end)); since {
 			later = ""
 		}
 	}
@@ -86,8 +83,8 @@ func (p RestorePlan) endsWith(ctx context.Context, segment, next string) bool {
 // findGap describes the WAL that a finished recovery was missing, or returns "" if there is no sign of a gap. from is
 // where the recovery began. With a target the only possible gap is a missed fork. That is an error, because the data is
 // not what the cluster had at the target.
-func (m *Manager) findGap(
-	ctx context.Context, cfg spec.Config, recovery map[string]string, o events.RestoreOptions, from events.LSN, plan RestorePlan,
+func (m *Restorer) findGap(
+	ctx context.Context, cfg pgmgr.Config, recovery map[string]string, o events.RestoreOptions, from events.LSN, plan RestorePlan,
 	log recoveryLog,
 ) (string, error) {
 	gap, err := m.missedFork(ctx, cfg, recovery, from)
@@ -112,7 +109,7 @@ func (m *Manager) findGap(
 
 // missedFork detects a recovery that passed a timeline's fork without that timeline's first segment. PostgreSQL then
 // uses the old timeline's segment, and replays what a former primary wrote after it was replaced.
-func (m *Manager) missedFork(ctx context.Context, cfg spec.Config, recovery map[string]string, from events.LSN) (string, error) {
+func (m *Restorer) missedFork(ctx context.Context, cfg pgmgr.Config, recovery map[string]string, from events.LSN) (string, error) {
 	h, end, command, err := m.recovered(ctx, cfg, recovery)
 	if err != nil {
 		return "", err
@@ -122,7 +119,7 @@ func (m *Manager) missedFork(ctx context.Context, cfg spec.Config, recovery map[
 			continue
 		}
 		name := h.Segment(fork.LSN)
-		there, err := m.Archive.InArchive(ctx, cfg, command, name)
+		there, err := m.InArchive(ctx, cfg, command, name)
 		if err != nil {
 			return "", err
 		}
@@ -135,29 +132,29 @@ func (m *Manager) missedFork(ctx context.Context, cfg spec.Config, recovery map[
 }
 
 // recovered is the history that a finished recovery was following, where it ended, and its restore_command.
-func (m *Manager) recovered(
-	ctx context.Context, cfg spec.Config, recovery map[string]string,
+func (m *Restorer) recovered(
+	ctx context.Context, cfg pgmgr.Config, recovery map[string]string,
 ) (h pgdata.WALHistory, end events.LSN, command string, err error) {
 	c, err := m.Control(ctx)
 	version, unknown := m.ServerVersion(ctx)
 	if err := errors.Join(err, unknown); err != nil {
 		return h, 0, "", err
 	}
-	made, err := archive.HistoryOf(cfg, c.Timeline(), c)
+	made, err := pgmgr.HistoryOf(cfg, c.Timeline(), c)
 	if err != nil || len(made.Lineage) == 0 {
 		return h, 0, "", errors.Join(errors.New("the recovery wrote no timeline history"), err)
 	}
 	// The last line has the timeline that recovery was heading for, whether it got there or not.
 	last := made.Lineage[len(made.Lineage)-1]
-	return pgdata.WALHistory{Timeline: last.Timeline, Lineage: instance.Straightened(made.Lineage.Before(last.Timeline)), Size: made.Size},
-		last.LSN, create.RestoreCommand(cfg, version, recovery), nil
+	return pgdata.WALHistory{Timeline: last.Timeline, Lineage: pgmgr.Straightened(made.Lineage.Before(last.Timeline)), Size: made.Size},
+		last.LSN, pgmgr.RestoreCommand(cfg, version, recovery), nil
 }
 
 // laterSegment returns a segment after that position that is in the archive, or "" if it finds none.
-func (m *Manager) laterSegment(ctx context.Context, cfg spec.Config, command string, h pgdata.WALHistory, at events.LSN) (string, error) {
+func (m *Restorer) laterSegment(ctx context.Context, cfg pgmgr.Config, command string, h pgdata.WALHistory, at events.LSN) (string, error) {
 	for step := events.LSN(1); step <= gapFar; step += max(1, step/gapNear*gapNear) {
 		name := h.Segment(at + step*h.Size)
-		if there, err := m.Archive.InArchive(ctx, cfg, command, name); err != nil || there {
+		if there, err := m.InArchive(ctx, cfg, command, name); err != nil || there {
 			return name, err
 		}
 	}
@@ -166,8 +163,8 @@ func (m *Manager) laterSegment(ctx context.Context, cfg spec.Config, command str
 
 // explainMissed adds the missing segment to the error of a recovery that did not reach its target. began is the control
 // data of the backup.
-func (m *Manager) explainMissed(
-	ctx context.Context, cfg spec.Config, recovery map[string]string, began pgdata.Control, log recoveryLog, failure error,
+func (m *Restorer) explainMissed(
+	ctx context.Context, cfg pgmgr.Config, recovery map[string]string, began pgdata.Control, log recoveryLog, failure error,
 ) error {
 	next := began.RedoLSN
 	if start, ok := began.SegmentStart(log.lastSegment); ok {
@@ -180,12 +177,12 @@ func (m *Manager) explainMissed(
 	if strings.Contains(failure.Error(), missedTarget) {
 		failure = errors.New(missedTarget) // without the log of the shutdown
 	}
-	h, err := archive.HistoryOf(cfg, headedFor(cfg, recovery["recovery_target_timeline"], began.Timeline()), began)
+	h, err := pgmgr.HistoryOf(cfg, headedFor(cfg, recovery["recovery_target_timeline"], began.Timeline()), began)
 	if err != nil {
 		return failure
 	}
-	h.Lineage = instance.Straightened(h.Lineage)
-	command := create.RestoreCommand(cfg, version, recovery)
+	h.Lineage = pgmgr.Straightened(h.Lineage)
+	command := pgmgr.RestoreCommand(cfg, version, recovery)
 	for disk.Exists(cfg.WALPath(h.Segment(next))) { // it came with the backup
 		next += h.Size
 	}
@@ -200,8 +197,8 @@ func (m *Manager) explainMissed(
 }
 
 // headedFor returns the timeline that a recovery was heading for, according to the history files that it fetched.
-func headedFor(c spec.Config, target string, own events.Timeline) events.Timeline {
-	if n := spec.Atoi(target); n > 0 {
+func headedFor(c pgmgr.Config, target string, own events.Timeline) events.Timeline {
+	if n := pgmgr.Atoi(target); n > 0 {
 		return events.Timeline(n)
 	}
 	newer, _ := pgdata.NewerHistories(c.DataDir, own) // then none is known

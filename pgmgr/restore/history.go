@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -54,8 +53,8 @@ func (d departure) record() string {
 func lastDeparture(tl events.Timeline, l pgdata.Lineage) (departure, bool) {
 	for _, line := range slices.Backward(l) {
 		d := departure{left: line.Timeline, entered: tl, fork: line.LSN, aimed: targetReason.MatchString(line.Reason)}
-		if found := departureRecord.FindStringSubmatch(line.Reason); found != nil && events.Timeline(spec.Atoi(found[1])) < tl {
-			d.left, d.at = events.Timeline(spec.Atoi(found[1])), parseLogTime(found[2])
+		if found := departureRecord.FindStringSubmatch(line.Reason); found != nil && events.Timeline(pgmgr.Atoi(found[1])) < tl {
+			d.left, d.at = events.Timeline(pgmgr.Atoi(found[1])), parseLogTime(found[2])
 			d.end, _ = events.ParseLSN(found[3]) // it is optional
 			first, _ := strconv.ParseUint(found[4], 10, 32)
 			last, _ := strconv.ParseUint(found[5], 10, 32)
@@ -87,14 +86,14 @@ func (d departure) abandoned(o events.RestoreOptions) (abandoned, known bool) {
 }
 
 // recordDeparture adds the record to the history file of the timeline that has just begun.
-func recordDeparture(c spec.Config, d departure) error {
+func recordDeparture(c pgmgr.Config, d departure) error {
 	if d.left == 0 || d.left >= d.entered {
 		return nil
 	}
 	path := c.WALPath(pgdata.HistoryFile(d.entered))
 	b, err := os.ReadFile(path)
 	if err == nil {
-		_, err = instance.UpdateFile(c, path, []byte(strings.TrimRight(string(b), "\n")+d.record()+"\n"))
+		_, err = pgmgr.UpdateFile(c, path, []byte(strings.TrimRight(string(b), "\n")+d.record()+"\n"))
 	}
 	if err != nil {
 		return fmt.Errorf("record the restore in the timeline's history: %w", err)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -20,8 +20,8 @@ var createsCluster = regexp.MustCompile(`^\S*(createcluster|initdb)[^/\s]*(\s|$)
 
 // restoreMethod finds the method that restores a backup: the bootstrap method, or else a replica method that needs no
 // member to copy from. A bootstrap method with a target has another cluster's backups, so it must be named.
-func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) {
-	var methods []spec.Method
+func restoreMethod(c pgmgr.Config, o events.RestoreOptions) (pgmgr.Method, error) {
+	var methods []pgmgr.Method
 	if o.Method != "" || c.BootstrapTarget == nil && !createsCluster.MatchString(c.Bootstrap.Command) {
 		methods = append(methods, c.Bootstrap)
 	}
@@ -34,9 +34,9 @@ func restoreMethod(c spec.Config, o events.RestoreOptions) (spec.Method, error) 
 			methods = append(methods, m)
 		}
 	}
-	i := slices.IndexFunc(methods, func(m spec.Method) bool { return m.Command != "" && (o.Method == "" || m.Name == o.Method) })
+	i := slices.IndexFunc(methods, func(m pgmgr.Method) bool { return m.Command != "" && (o.Method == "" || m.Name == o.Method) })
 	if i < 0 {
-		return spec.Method{}, fmt.Errorf("no %s is configured that restores a backup: set bootstrap.method, or one of create_replica_methods "+
+		return pgmgr.Method{}, fmt.Errorf("no %s is configured that restores a backup: set bootstrap.method, or one of create_replica_methods "+
 			"with no_leader or no_params, and reload", strings.TrimSpace("method "+o.Method))
 	}
 	m := methods[i]

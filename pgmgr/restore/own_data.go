@@ -11,9 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -39,8 +37,8 @@ var (
 )
 
 // checkpointOf reads the control file of a data directory, with the next transaction ID and the time of its checkpoint.
-func (m *Manager) checkpointOf(ctx context.Context, dir string) (c pgdata.Control, nextXID uint32, at time.Time, err error) {
-	out, err := m.Run(ctx, instance.Tool{Name: "pg_controldata", Args: []string{"-D", dir}, Env: []string{"TZ=UTC"}})
+func (m *Restorer) checkpointOf(ctx context.Context, dir string) (c pgdata.Control, nextXID uint32, at time.Time, err error) {
+	out, err := m.RunTool(ctx, pgmgr.Tool{Name: "pg_controldata", Args: []string{"-D", dir}, Env: []string{"TZ=UTC"}})
 	if err != nil {
 		return c, 0, at, err
 	}
@@ -56,8 +54,8 @@ func (m *Manager) checkpointOf(ctx context.Context, dir string) (c pgdata.Contro
 }
 
 // ReadOwn reads the data that a restore replaces, or runs beside. The result is zero if there is none, or it is unreadable.
-func (m *Manager) ReadOwn(ctx context.Context, o events.RestoreOptions) ownData {
-	data := spec.Config{DataDir: cmp.Or(o.OldData, m.Config().DataDir)}
+func (m *Restorer) ReadOwn(ctx context.Context, o events.RestoreOptions) ownData {
+	data := pgmgr.Config{DataDir: cmp.Or(o.OldData, m.Config().DataDir)}
 	control, nextXID, at, err := m.checkpointOf(ctx, data.DataDir)
 	if err != nil && data.DataVersion() != 0 { // a running server may have been writing the file
 		control, nextXID, at, err = m.checkpointOf(ctx, data.DataDir)
@@ -66,7 +64,7 @@ func (m *Manager) ReadOwn(ctx context.Context, o events.RestoreOptions) ownData 
 		return ownData{}
 	}
 	own := ownData{dir: data.DataDir, control: control, nextXID: nextXID, checkpointed: at, Timeline: max(control.Timeline(), o.OldTimeline)}
-	names, _ := archive.ArchivableIn(data.DataPath("pg_wal")) // then the control file has to do
+	names, _ := pgmgr.ArchivableIn(data.DataPath("pg_wal")) // then the control file has to do
 	for _, name := range names {
 		tl := pgdata.ParseTimelineHex(name[:min(8, len(name))])
 		if pgdata.SegmentName.MatchString(name) { // the control file follows a promotion only at the next checkpoint

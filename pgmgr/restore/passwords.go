@@ -10,9 +10,8 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -20,8 +19,8 @@ import (
 // A password is often changed because it has leaked, so a restore must not bring the former one back.
 
 // configuredPasswords returns SQL that gives the roles of the member's file their passwords, as far as they exist.
-func configuredPasswords(cfg spec.Config) string {
-	logins := []spec.Credentials{cfg.Replication, cfg.Rewind}
+func configuredPasswords(cfg pgmgr.Config) string {
+	logins := []pgmgr.Credentials{cfg.Replication, cfg.Rewind}
 	for _, u := range cfg.Users {
 		logins = append(logins, u.Login)
 	}
@@ -37,7 +36,7 @@ func configuredPasswords(cfg spec.Config) string {
 }
 
 // checkPasswords reads the present passwords, as the restore will.
-func (m *Manager) checkPasswords(ctx context.Context, old ownData, o events.RestoreOptions, f *events.Findings) {
+func (m *Restorer) checkPasswords(ctx context.Context, old ownData, o events.RestoreOptions, f *events.Findings) {
 	if o.By == "" { // the archive has them
 		return
 	}
@@ -64,7 +63,7 @@ func refusePasswords(cause error) error {
 //
 // The old data must stay as it is, and its server may have been unable to run. So PostgreSQL reads a copy of its shared catalogs.
 // Unless a primary has shut down cleanly, those are as of the last checkpoint, and count only if the recovery has ended before it.
-func (m *Manager) presentPasswords(ctx context.Context, old ownData) (string, error) {
+func (m *Restorer) presentPasswords(ctx context.Context, old ownData) (string, error) {
 	if old.dir == "" {
 		return "", errors.New("this member has no earlier data of the cluster")
 	}
@@ -76,10 +75,10 @@ func (m *Manager) presentPasswords(ctx context.Context, old ownData) (string, er
 	// Names are compared in hex, because a shared catalog has no particular encoding.
 	query := "COPY (SELECT string_agg(format('(%L, %L, %L::timestamptz, %L::bool)', encode(textsend(rolname), 'hex'), rolpassword, " +
 		"rolvaliduntil, rolcanlogin), ',') FROM pg_authid) TO " + pgconf.QuoteLiteral(dir+"/roles") + "\n"
-	if _, err := m.Run(ctx, instance.Tool{Name: "pg_resetwal", Args: []string{"-f", dir}}); err != nil {
+	if _, err := m.RunTool(ctx, pgmgr.Tool{Name: "pg_resetwal", Args: []string{"-f", dir}}); err != nil {
 		return "", err
 	}
-	_, err := m.Run(ctx, instance.Tool{Name: "postgres", Stdin: strings.NewReader(query), Args: []string{
+	_, err := m.RunTool(ctx, pgmgr.Tool{Name: "postgres", Stdin: strings.NewReader(query), Args: []string{
 		"--single", "-D", dir, "-c", "exit_on_error=on", "-c", "fsync=off", "-c", "shared_buffers=4MB", "-c", "max_wal_size=4GB",
 		"-c", "min_wal_size=2GB", "template0",
 	}})
@@ -108,11 +107,11 @@ func copyCatalogs(from, to string) error {
 	top, err := os.ReadDir(from)
 	databases, unlisted := os.ReadDir(from + "/base")
 	// template0 has the lowest OID after template1's, which is 1.
-	databases = slices.DeleteFunc(databases, func(e os.DirEntry) bool { return spec.Atoi(e.Name()) <= 1 })
+	databases = slices.DeleteFunc(databases, func(e os.DirEntry) bool { return pgmgr.Atoi(e.Name()) <= 1 })
 	if err = errors.Join(err, unlisted); err != nil || len(databases) == 0 {
 		return errors.Join(fmt.Errorf("%s has no template0", from), err)
 	}
-	template0 := slices.MinFunc(databases, func(x, y os.DirEntry) int { return spec.Atoi(x.Name()) - spec.Atoi(y.Name()) })
+	template0 := slices.MinFunc(databases, func(x, y os.DirEntry) int { return pgmgr.Atoi(x.Name()) - pgmgr.Atoi(y.Name()) })
 	empty := []string{"pg_wal/archive_status", "pg_wal/summaries", "pg_logical/snapshots", "pg_logical/mappings"}
 	for _, e := range top {
 		if e.IsDir() {

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -111,7 +111,7 @@ func (s surveyor) reach(h chronology) (r Reach, err error) {
 var farFuture = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 func (s surveyor) history(c course) pgdata.WALHistory {
-	return pgdata.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: s.size}
+	return pgdata.WALHistory{Timeline: c.timeline, Lineage: pgmgr.Straightened(c.lineage), Size: s.size}
 }
 
 // backupsOn returns those that a recovery along the course can begin with.

@@ -18,9 +18,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/retained"
@@ -40,7 +39,7 @@ type backRestLine struct {
 }
 
 // AsBackRest parses the method's command. It returns false if that is not `pgbackrest restore`.
-func AsBackRest(m spec.Method) (backRestLine, bool) {
+func AsBackRest(m pgmgr.Method) (backRestLine, bool) {
 	words, err := script.Split(m.Command)
 	if err != nil {
 		return backRestLine{}, false
@@ -70,7 +69,7 @@ func parseBackRest(words []string, command string) (backRestLine, bool) {
 }
 
 // into returns the method with its command replaced by this one.
-func (b backRestLine) into(m spec.Method) spec.Method {
+func (b backRestLine) into(m pgmgr.Method) pgmgr.Method {
 	m.Command, m.Args = shellquote.Join(slices.Concat([]string{b.executable}, b.options, []string{"restore"})...), nil
 	return m
 }
@@ -151,7 +150,7 @@ func (b backRestLine) command(ctx context.Context, command string, more ...strin
 	args := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !shared(o) })
 	cmd := exec.CommandContext(ctx, b.executable,
 		slices.Concat(args, []string{"--log-level-console=off", "--log-level-stderr=error", command}, more)...)
-	cmd.WaitDelay = instance.ReapDelay
+	cmd.WaitDelay = pgmgr.ReapDelay
 	return cmd
 }
 
@@ -160,7 +159,7 @@ func (b backRestLine) version(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, b.executable, "version")
-	cmd.WaitDelay = instance.ReapDelay
+	cmd.WaitDelay = pgmgr.ReapDelay
 	out, err := cmd.Output()
 	return string(out), err
 }
@@ -228,16 +227,16 @@ func (s stanza) backups() (all []backup) {
 		k := backup{Backup: reported}
 		for _, db := range s.DB {
 			if db.Database == k.Database {
-				k.Major, k.system = spec.Atoi(db.Version), events.SystemID(db.System)
+				k.Major, k.system = pgmgr.Atoi(db.Version), events.SystemID(db.System)
 			} else if db.ID > k.Database.ID && db.Repo == k.Database.Repo { // they are in order, and an upgrade may have been reverted
 				k.successor = 0
 				if events.SystemID(db.System) != k.system {
-					k.successor = spec.Atoi(db.Version)
+					k.successor = pgmgr.Atoi(db.Version)
 				}
 			}
 		}
 		for _, db := range slices.Backward(s.DB) {
-			if db.Repo == k.Database.Repo && events.SystemID(db.System) == k.system && spec.Atoi(db.Version) == k.Major {
+			if db.Repo == k.Database.Repo && events.SystemID(db.System) == k.system && pgmgr.Atoi(db.Version) == k.Major {
 				k.archives = append(k.archives, fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID))
 			}
 		}
@@ -315,7 +314,7 @@ func (b backRestLine) whyUnusable(k backup, major int, o events.RestoreOptions, 
 	if k.Major != 0 && k.Major != major {
 		return fmt.Sprintf("is from PostgreSQL %d, and this member runs %d", k.Major, major)
 	}
-	if wanted := spec.Atoi(b.value("target-timeline")); wanted > 0 && int(k.timeline()) > wanted {
+	if wanted := pgmgr.Atoi(b.value("target-timeline")); wanted > 0 && int(k.timeline()) > wanted {
 		return fmt.Sprintf("is on timeline %d, which comes after timeline %d", k.timeline(), wanted)
 	}
 	stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
@@ -389,7 +388,7 @@ func (b backRestLine) despiteDamage(ctx context.Context, k backup) backRestLine 
 // placed makes pgBackRest restore tablespaces and WAL to where this member had them. A backup records the locations of
 // the member on which it was taken. Mappings that the command already has are kept. locations are where the tablespaces
 // will be.
-func (b backRestLine) placed(cfg spec.Config, k backup, had []retained.ExternalDir) (line backRestLine, locations []string) {
+func (b backRestLine) placed(cfg pgmgr.Config, k backup, had []retained.ExternalDir) (line backRestLine, locations []string) {
 	own := map[string]string{}
 	for _, o := range had {
 		own[filepath.Base(o.Link)] = o.Place
@@ -407,7 +406,7 @@ func (b backRestLine) placed(cfg spec.Config, k backup, had []retained.ExternalD
 			mapped("tablespace-map", space.Name) || !filepath.IsAbs(space.Destination) {
 			continue
 		}
-		to := cmp.Or(own[oid], instance.MapTablespace(cfg, filepath.Clean(space.Destination)))
+		to := cmp.Or(own[oid], pgmgr.MapTablespace(cfg, filepath.Clean(space.Destination)))
 		locations = append(locations, to)
 		if to != disk.RealPath(space.Destination) {
 			b.options = append(b.options, "--tablespace-map="+oid+"="+to)

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 func TestPgBackRestIsToldEachOptionOnce(t *testing.T) {
@@ -19,7 +19,7 @@ func TestPgBackRestIsToldEachOptionOnce(t *testing.T) {
 		"pgbackrest --type=time --target='2020-01-01 10:00' --link-all restore --a=": "--link-all --a= --type=lsn --target=0/1 " +
 			"--target-timeline=3",
 	} {
-		line, ok := AsBackRest(spec.Method{Command: command})
+		line, ok := AsBackRest(pgmgr.Method{Command: command})
 		if got := strings.Join(line.aimed(events.RestoreOptions{By: "lsn", Target: "0/1", Timeline: "3"}).options,
 			" "); !ok || got != want {
 			t.Errorf("%s: %s, want %s", command, got, want)
@@ -31,7 +31,7 @@ func TestATimelineInPgBackRestsOptionsCounts(t *testing.T) {
 	for option, want := range map[string]string{
 		"--target-timeline 3": "3", "--recovery-option recovery_target_timeline=4": "4", "--recovery-option=recovery_target=immediate": "",
 	} {
-		if line, ok := AsBackRest(spec.Method{Command: "pgbackrest " + option + " restore"}); !ok || line.timeline() != want {
+		if line, ok := AsBackRest(pgmgr.Method{Command: "pgbackrest " + option + " restore"}); !ok || line.timeline() != want {
 			t.Errorf("%s: %q, want %q", option, line.timeline(), want)
 		}
 	}

@@ -15,10 +15,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -36,9 +34,9 @@ type recoveryResult struct {
 }
 
 // recoverBackup replays WAL up to the target. settings override the server's.
-func (m *Manager) recoverBackup(
-	ctx context.Context, cfg spec.Config, plan RestorePlan, recovery map[string]string, o events.RestoreOptions,
-	g *instance.Gauge, settings ...string,
+func (m *Restorer) recoverBackup(
+	ctx context.Context, cfg pgmgr.Config, plan RestorePlan, recovery map[string]string, o events.RestoreOptions,
+	g *pgmgr.Gauge, settings ...string,
 ) (r recoveryResult, err error) {
 	began, _, taken, err := m.checkpointOf(ctx, cfg.DataDir)
 	if err == nil {
@@ -85,8 +83,8 @@ func (m *Manager) recoverBackup(
 }
 
 // courseFrom returns the plan's course. If the backup was not known beforehand, it chooses the course now.
-func (m *Manager) courseFrom(
-	ctx context.Context, cfg spec.Config, plan RestorePlan, recovery map[string]string, o events.RestoreOptions,
+func (m *Restorer) courseFrom(
+	ctx context.Context, cfg pgmgr.Config, plan RestorePlan, recovery map[string]string, o events.RestoreOptions,
 	backup pgdata.Control, taken time.Time,
 ) (course, error) {
 	if plan.course != nil {
@@ -94,18 +92,18 @@ func (m *Manager) courseFrom(
 	}
 	version, failed := m.ServerVersion(ctx)
 	const copied = "pg_wal/RECOVERYHISTORY.read"
-	fetch := cmp.Or(create.RestoreCommand(cfg, version, recovery), "false")
+	fetch := cmp.Or(pgmgr.RestoreCommand(cfg, version, recovery), "false")
 	command := "(" + fetch + "\n) && cp %p " + copied
 	c, err := chronology{
 		own: plan.own.of(backup.SystemID), backups: []sighting{{backup.Timeline(), taken}}, oldest: taken,
 		archived: func(tl events.Timeline) (pgdata.Lineage, bool) {
-			there, err := m.Archive.InArchive(ctx, cfg, command, pgdata.HistoryFile(tl))
+			there, err := m.InArchive(ctx, cfg, command, pgdata.HistoryFile(tl))
 			failed = errors.Join(failed, err)
 			return takeHistory(cfg.DataPath(copied), there)
 		},
 		rival: func(c course) rival {
 			return probeRival(c, backup, func(segment string) bool {
-				there, err := m.Archive.InArchive(ctx, cfg, cmp.Or(plan.unfiltered, fetch), segment)
+				there, err := m.InArchive(ctx, cfg, cmp.Or(plan.unfiltered, fetch), segment)
 				failed = errors.Join(failed, err)
 				return there
 			})
@@ -150,8 +148,8 @@ func aim(recovery map[string]string, o events.RestoreOptions) {
 var unreached = regexp.MustCompile(`^(before (transaction 0$|LSN 0/0$|2000-01-01|1999-12-31)|at restore point ""$)`)
 
 // replay runs the recovery, and describes where it ended.
-func (m *Manager) replay(ctx context.Context, cfg spec.Config, recovery map[string]string, settings []string) (string, error) {
-	if err := m.Create.Settle(ctx, cfg, recovery, settings...); err != nil {
+func (m *Restorer) replay(ctx context.Context, cfg pgmgr.Config, recovery map[string]string, settings []string) (string, error) {
+	if err := m.Settle(ctx, cfg, recovery, settings...); err != nil {
 		return "", err
 	}
 	text, reached, err := m.recoveryEnd(ctx, cfg)
@@ -162,8 +160,8 @@ func (m *Manager) replay(ctx context.Context, cfg spec.Config, recovery map[stri
 }
 
 // replayToEnd finishes a recovery that has missed its target time.
-func (m *Manager) replayToEnd(ctx context.Context, cfg spec.Config, recovery map[string]string, settings []string) (string, error) {
-	if !disk.Exists(cfg.DataPath(spec.RecoverySignal)) { // PostgreSQL 12 has finished it
+func (m *Restorer) replayToEnd(ctx context.Context, cfg pgmgr.Config, recovery map[string]string, settings []string) (string, error) {
+	if !disk.Exists(cfg.DataPath(pgmgr.RecoverySignal)) { // PostgreSQL 12 has finished it
 		text, _, err := m.recoveryEnd(ctx, cfg)
 		return text, err
 	}
@@ -172,7 +170,7 @@ func (m *Manager) replayToEnd(ctx context.Context, cfg spec.Config, recovery map
 }
 
 // reachedEnd fails unless the finished recovery has replayed all of a timeline that the cluster has left.
-func (m *Manager) reachedEnd(ctx context.Context, cfg spec.Config, recovery map[string]string, d departure) error {
+func (m *Restorer) reachedEnd(ctx context.Context, cfg pgmgr.Config, recovery map[string]string, d departure) error {
 	h, end, _, err := m.recovered(ctx, cfg, recovery)
 	if err == nil && end < h.Floor(d.end) {
 		err = fmt.Errorf("%s: the archive lacks segment %s, and timeline %d went on to %s", missedTarget, h.Segment(end), d.left, d.end)
@@ -181,7 +179,7 @@ func (m *Manager) reachedEnd(ctx context.Context, cfg spec.Config, recovery map[
 }
 
 // recoveryEnd describes where the new timeline began, according to its history file.
-func (m *Manager) recoveryEnd(ctx context.Context, cfg spec.Config) (text string, reached bool, err error) {
+func (m *Restorer) recoveryEnd(ctx context.Context, cfg pgmgr.Config) (text string, reached bool, err error) {
 	control, err := m.Control(ctx)
 	if err != nil {
 		return "", false, err
@@ -243,7 +241,7 @@ var (
 )
 
 // readRecoveryLog reads the server's log from offset on. failure is the recovery's error, or nil.
-func readRecoveryLog(c spec.Config, offset int64, failure error) (l recoveryLog) {
+func readRecoveryLog(c pgmgr.Config, offset int64, failure error) (l recoveryLog) {
 	l.missed = failure != nil && strings.Contains(failure.Error(), missedTarget)
 	log, err := os.Open(c.LogFile())
 	if err != nil {

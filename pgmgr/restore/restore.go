@@ -12,12 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/conffile"
-	"github.com/pgregent/regent/pgmgr/internal/create"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/retained"
@@ -26,7 +21,7 @@ import (
 // RestorePlan describes how a member restores. The backup, and the fields that depend on it, are known only if the
 // backup tool can be queried.
 type RestorePlan struct {
-	method spec.Method
+	method pgmgr.Method
 	Backup backup
 	// Locations are those of the backup's tablespaces on this member.
 	Locations []string
@@ -44,7 +39,7 @@ type RestorePlan struct {
 }
 
 // PlanRestore chooses the method and the backup. had lists the external directories of this member's data.
-func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had []retained.ExternalDir) (plan RestorePlan, err error) {
+func (m *Restorer) PlanRestore(ctx context.Context, o events.RestoreOptions, had []retained.ExternalDir) (plan RestorePlan, err error) {
 	cfg := m.Config()
 	if plan.method, err = restoreMethod(cfg, o); err != nil {
 		return plan, err
@@ -87,8 +82,8 @@ func (m *Manager) PlanRestore(ctx context.Context, o events.RestoreOptions, had 
 // RestoreBackup creates a primary's data from a backup. It deletes what the data directory holds. The caller has
 // already retained the old data (Shelve), so any content is from an earlier call. After a failure the partial data
 // stays, under a marker.
-func (m *Manager) RestoreBackup(
-	ctx context.Context, generation string, o events.RestoreOptions, g *instance.Gauge,
+func (m *Restorer) RestoreBackup(
+	ctx context.Context, generation string, o events.RestoreOptions, g *pgmgr.Gauge,
 ) (made retained.Made, err error) {
 	cfg := m.Config()
 	if err := m.ClearForRestore(ctx, cfg, generation); err != nil {
@@ -98,26 +93,26 @@ func (m *Manager) RestoreBackup(
 	if err != nil {
 		return made, err
 	}
-	if err := m.MarkAs(instance.Marker{Verb: instance.VerbMethod, Restore: true}); err != nil {
+	if err := m.MarkAs(pgmgr.Marker{Verb: pgmgr.VerbMethod, Restore: true}); err != nil {
 		return made, err
 	}
 	endTracking := m.TrackMethod(ctx)
 	defer endTracking()
 	cfg.Bootstrap, o.Bytes = plan.method, cmp.Or(plan.Backup.Info.Size, o.Bytes)
-	g.Follow(func() instance.Headway {
-		return instance.Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: retained.DataBytes(cfg), Of: o.Bytes}
+	g.Follow(func() pgmgr.Headway {
+		return pgmgr.Headway{Step: "method " + cfg.Bootstrap.Name, Bytes: retained.DataBytes(cfg), Of: o.Bytes}
 	})
-	recovery, err := m.Create.FillByMethod(ctx, cfg)
+	recovery, err := m.FillByMethod(ctx, cfg)
 	if err != nil {
 		return made, err
 	}
-	if err := instance.KeepRestoredCache(cfg); err != nil {
+	if err := pgmgr.KeepRestoredCache(cfg); err != nil {
 		m.Log.Warn("the backup's dynamic configuration could not be saved", "err", err)
 	}
-	if err := conffile.ForgetGenerated(cfg); err != nil {
+	if err := pgmgr.ForgetGenerated(cfg); err != nil {
 		return made, err
 	}
-	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+	if _, err := m.WriteConfig(ctx, pgmgr.RolePrimary, nil); err != nil {
 		return made, err
 	}
 	defer endRetrying(cfg)
@@ -144,7 +139,7 @@ func (m *Manager) RestoreBackup(
 	if err := m.recordRestore(ctx, cfg, r.course.head, plan.own); err != nil {
 		return made, err
 	}
-	if made, err = retained.Describe(ctx, m.Instance, generation); err != nil {
+	if made, err = retained.Describe(ctx, m.Manager, generation); err != nil {
 		return made, err
 	}
 	made.Result, made.Gap = r.text, r.gap
@@ -154,16 +149,16 @@ func (m *Manager) RestoreBackup(
 
 // ClearForRestore deletes what an earlier call left in the data directory, and in the locations that the retained data
 // came from. Files there that cannot be attributed to an earlier call are kept as leftovers.
-func (m *Manager) ClearForRestore(ctx context.Context, cfg spec.Config, generation string) error {
+func (m *Restorer) ClearForRestore(ctx context.Context, cfg pgmgr.Config, generation string) error {
 	if generation == "" { // that retained directory would be the original data
-		return fail.Refused("restore", errors.New("no generation is named"))
+		return pgmgr.Refused("restore", errors.New("no generation is named"))
 	}
 	version, err := m.ServerVersion(ctx)
 	if err != nil {
 		return err
 	}
-	earlier, evictTo := spec.Config{DataDir: cfg.RetainedDir(generation)}, retained.Leftovers
-	if k, marked := m.Marked(); marked && k.Verb == instance.VerbMethod && !k.Foreign {
+	earlier, evictTo := pgmgr.Config{DataDir: cfg.RetainedDir(generation)}, retained.Leftovers
+	if k, marked := m.Marked(); marked && k.Verb == pgmgr.VerbMethod && !k.Foreign {
 		evictTo = generation
 	}
 	for _, step := range []func() error{
@@ -182,7 +177,7 @@ func (m *Manager) ClearForRestore(ctx context.Context, cfg spec.Config, generati
 }
 
 // recordRestore writes into the new timeline's history what the cluster has left. own is the old data.
-func (m *Manager) recordRestore(ctx context.Context, cfg spec.Config, left events.Timeline, own ownData) error {
+func (m *Restorer) recordRestore(ctx context.Context, cfg pgmgr.Config, left events.Timeline, own ownData) error {
 	control, nextXID, _, err := m.checkpointOf(ctx, cfg.DataDir)
 	if err != nil {
 		return err
@@ -197,14 +192,14 @@ func (m *Manager) recordRestore(ctx context.Context, cfg spec.Config, left event
 }
 
 // replayed returns a function that reports how much WAL a recovery has replayed, from the startup process's title.
-func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() instance.Headway {
+func (m *Restorer) replayed(ctx context.Context, o events.RestoreOptions) func() pgmgr.Headway {
 	title := regexp.MustCompile(`(?:recovering|waiting for) ([0-9A-F]{24})`)
 	control, _ := m.Control(ctx) // without it no progress is reported
 	if target, err := events.ParseLSN(o.Target); err == nil && o.By == "lsn" {
 		o.End = target
 	}
-	h := instance.Headway{Step: "replaying WAL", Of: max(int64(o.End)-int64(control.CheckpointLSN), 0)}
-	return func() instance.Headway {
+	h := pgmgr.Headway{Step: "replaying WAL", Of: max(int64(o.End)-int64(control.CheckpointLSN), 0)}
+	return func() pgmgr.Headway {
 		for _, pid := range pgproc.WorkingIn(m.Config().DataDir) {
 			if at := title.FindStringSubmatch(pgproc.TitleOf(pid)); at != nil && control.WALSegmentSize > 0 {
 				lsn, _ := control.SegmentStart(at[1])
@@ -217,48 +212,48 @@ func (m *Manager) replayed(ctx context.Context, o events.RestoreOptions) func() 
 
 // EnsureRoles sets up the replication and rewind roles on the running primary, because a backup may have other
 // passwords.
-func (m *Manager) EnsureRoles(ctx context.Context) error {
-	return m.Create.AsSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
-		return create.EnsureMemberRoles(ctx, conn, m.Config())
+func (m *Restorer) EnsureRoles(ctx context.Context) error {
+	return m.AsSuperuser(ctx, "create roles", func(conn *pgconn.PgConn) error {
+		return pgmgr.EnsureMemberRoles(ctx, conn, m.Config())
 	})
 }
 
 // PrepareToLead verifies that the stopped data belongs to the cluster, and clears its synchronous standbys. If beyond
 // is not 0, it moves the data to a timeline after beyond. Standbys and restores follow the archive's latest timeline,
 // and that must not be a discarded one.
-func (m *Manager) PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error {
+func (m *Restorer) PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error {
 	cfg := m.Config()
 	if err := m.EndLeftovers(ctx); err != nil {
 		return err
 	}
 	if d := m.ObserveData(ctx); d.Content != events.DataCluster || d.SystemID != cluster {
-		return fail.Broken("lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
+		return pgmgr.Broken("lead", fmt.Errorf("%s doesn't hold usable data of cluster %s", cfg.DataDir, cluster))
 	}
 	if beyond != 0 {
 		if err := m.branchBeyond(ctx, cfg, beyond); err != nil {
 			return fmt.Errorf("begin a timeline after %d: %w", beyond, err)
 		}
 	}
-	held, err := m.Conf.HeldFor(cfg, spec.RoleReplica) // as before a promotion: in strict mode commits must wait for a standby
+	held, err := m.HeldFor(cfg, pgmgr.RoleReplica) // as before a promotion: in strict mode commits must wait for a standby
 	if err == nil {
-		_, err = m.Conf.WriteWithNames(ctx, spec.RolePrimary, nil, held)
+		_, err = m.WriteWithNames(ctx, pgmgr.RolePrimary, nil, held)
 	}
 	return err
 }
 
-func (m *Manager) branchBeyond(ctx context.Context, cfg spec.Config, beyond events.Timeline) error {
-	if _, err := m.Conf.WriteConfig(ctx, spec.RolePrimary, nil); err != nil {
+func (m *Restorer) branchBeyond(ctx context.Context, cfg pgmgr.Config, beyond events.Timeline) error {
+	if _, err := m.WriteConfig(ctx, pgmgr.RolePrimary, nil); err != nil {
 		return err
 	}
 	// PostgreSQL takes the first number that has no history file.
 	for tl := m.KnownControl().Timeline() + 1; tl <= beyond; tl++ {
-		if err := archive.WriteBridge(cfg, tl); err != nil {
+		if err := pgmgr.WriteBridge(cfg, tl); err != nil {
 			return err
 		}
 	}
-	err := m.Create.Settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"}, instance.KeepAllWAL(cfg.DataVersion()))
+	err := m.Settle(ctx, cfg, map[string]string{"recovery_target_timeline": "current"}, pgmgr.KeepAllWAL(cfg.DataVersion()))
 	if err == nil {
 		err = m.recordRestore(ctx, cfg, beyond, ownData{})
 	}
-	return errors.Join(err, archive.DropBridges(cfg, beyond))
+	return errors.Join(err, pgmgr.DropBridges(cfg, beyond))
 }

@@ -13,9 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -46,7 +44,7 @@ func (r rival) beside(c course) error {
 // rival finds segments that are no part of the course. It excuses those that a recorded restore has abandoned, and those that
 // were there before a failover left them behind. begun has the times at which the history files were archived.
 func (w archivedWAL) rival(c course, size events.LSN, begun map[events.Timeline]time.Time) (r rival) {
-	h := pgdata.WALHistory{Timeline: c.timeline, Lineage: instance.Straightened(c.lineage), Size: size}
+	h := pgdata.WALHistory{Timeline: c.timeline, Lineage: pgmgr.Straightened(c.lineage), Size: size}
 	d, restored := lastDeparture(c.timeline, c.lineage)
 	for key, seconds := range w {
 		name, at := string(key[:]), time.Unix(seconds, 0)
@@ -132,7 +130,7 @@ func segmentSize(all []backup) events.LSN {
 // probeRival is for an archive that can't be listed. It asks whether one of the last timelines of the course goes on after it was left.
 func probeRival(c course, control pgdata.Control, has func(segment string) bool) rival {
 	d, _ := lastDeparture(c.timeline, c.lineage)
-	lineage := instance.Straightened(c.lineage)
+	lineage := pgmgr.Straightened(c.lineage)
 	for _, fork := range slices.Backward(lineage[max(0, len(lineage)-gapNear):]) {
 		if !d.at.IsZero() && fork.Timeline < d.entered {
 			if fork.Timeline != d.left || d.end == 0 && d.aimed { // abandoned on purpose, and nothing says how far it went
@@ -148,12 +146,12 @@ func probeRival(c course, control pgdata.Control, has func(segment string) bool)
 }
 
 // readArchived returns a file of the cluster's archive, or nil if the archive says that it has none.
-func (m *Manager) readArchived(ctx context.Context, name string) ([]byte, error) {
+func (m *Restorer) readArchived(ctx context.Context, name string) ([]byte, error) {
 	cfg := m.Config()
-	if err := m.Archive.MustLack(ctx, cfg, archive.OwnRestoreCommand(cfg), name); !errors.Is(err, archive.ErrPresent) {
+	if err := m.MustLack(ctx, cfg, pgmgr.OwnRestoreCommand(cfg), name); !errors.Is(err, pgmgr.ErrPresent) {
 		return nil, err
 	}
-	path, delivered := m.Archive.FetchArchived(ctx, cfg, name)
+	path, delivered := m.FetchArchived(ctx, cfg, name)
 	defer func() { _ = os.Remove(path) }()
 	if !delivered {
 		return nil, fmt.Errorf("ask the archive for %s: restore_command has failed", name)
@@ -164,7 +162,7 @@ func (m *Manager) readArchived(ctx context.Context, name string) ([]byte, error)
 // ForeignTimeline returns the timeline after the running primary's if the archive has it, and otherwise 0. Without an answer, the
 // last result stands. When it finds one, it has the primary archive a whole segment, so that a restore sees both histories go on
 // even if the cluster is idle.
-func (m *Manager) ForeignTimeline(ctx context.Context) events.Timeline {
+func (m *Restorer) ForeignTimeline(ctx context.Context) events.Timeline {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 	db := m.Config().AgentDatabase()
@@ -201,7 +199,7 @@ func (d ownData) mustBeOwnWAL(readArchived func(name string) ([]byte, error)) er
 	if d.dir == "" {
 		return nil
 	}
-	data := spec.Config{DataDir: d.dir}
+	data := pgmgr.Config{DataDir: d.dir}
 	status, _ := os.ReadDir(data.WALPath("archive_status")) // then none is known to wait
 	for _, file := range status {
 		name, ready := strings.CutSuffix(file.Name(), ".ready")

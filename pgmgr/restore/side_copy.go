@@ -16,11 +16,8 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/create"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -54,7 +51,7 @@ var unquotedPath = regexp.MustCompile(`^/[\pL\d_./+@:-]+$`)
 // RestoreInto restores with this member's method, and changes nothing outside of the directory. It needs no agent. An error
 // without a DataDir has left nothing: it is a refusal, or a Gap. After another error only the logs stay, until the next
 // restore into that directory.
-func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.Gauge, log *slog.Logger) (SideServer, error) {
+func RestoreInto(ctx context.Context, c pgmgr.Config, o SideRestore, g *pgmgr.Gauge, log *slog.Logger) (SideServer, error) {
 	s, err := PlanSide(ctx, c, o, log)
 	if err == nil {
 		err = s.Claim()
@@ -72,11 +69,11 @@ func RestoreInto(ctx context.Context, c spec.Config, o SideRestore, g *instance.
 	g.SetStep("starting")
 	start := []string{"start", "-D", server.DataDir, "-l", server.LogFile, "-t", "3600", "-p", s.Config().Tool("postgres")}
 	err = withoutConnecting(func() error {
-		_, err := s.Run(ctx, instance.Tool{Name: "pg_ctl", Args: start})
+		_, err := s.RunTool(ctx, pgmgr.Tool{Name: "pg_ctl", Args: start})
 		return err
 	})
 	if err != nil { // the server may or may not be running
-		_, _ = s.Run(context.WithoutCancel(ctx), instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
+		_, _ = s.RunTool(context.WithoutCancel(ctx), pgmgr.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", server.DataDir, "-m", "immediate"}})
 		err = errors.Join(err, s.keepLogs(context.WithoutCancel(ctx)))
 	}
 	return server, err
@@ -95,10 +92,10 @@ func hasOnlyLogs(dir string) bool {
 	return len(entries) == 1 && disk.Exists(dir+failedMark)
 }
 
-// sideCopy is one side restore. Its Manager is that of the copy. production is only read.
+// sideCopy is one side restore. Its Restorer is that of the copy. production is only read.
 type sideCopy struct {
-	*Manager
-	production *Manager
+	*Restorer
+	production *Restorer
 	options    SideRestore
 	plan       RestorePlan
 	// created are the directories that had to be made to hold it, outermost first.
@@ -106,20 +103,20 @@ type sideCopy struct {
 }
 
 // PlanSide makes all checks, and writes nothing.
-func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logger) (*sideCopy, error) {
-	c = c.OfRole(spec.RolePrimary)
+func PlanSide(ctx context.Context, c pgmgr.Config, o SideRestore, log *slog.Logger) (*sideCopy, error) {
+	c = c.OfRole(pgmgr.RolePrimary)
 	c.RunDir = cmp.Or(c.RunDir, filepath.Clean(c.DataDir)+".regent")
 	if err := maySideRestore(c, o); err != nil {
 		return nil, err
 	}
 	o.Dir = resolved(o.Dir)
-	side := spec.Config{
+	side := pgmgr.Config{
 		BinDir: c.BinariesDir(), BinName: c.BinName, DataDir: o.Dir + "/data",
 		RunDir: o.Dir + "/run", Scope: c.Scope, Port: o.Port, Superuser: c.Superuser,
 	}
 	production := c
 	production.RunDir = "/" // the working directory of its tools
-	asker := New(instance.Offline(production, log))
+	asker := New(pgmgr.Offline(production, log))
 	plan, err := asker.PlanRestore(ctx, o.RestoreOptions, nil)
 	if err == nil {
 		side.Bootstrap, err = sideMethod(c, plan.method, o.Dir)
@@ -132,7 +129,7 @@ func PlanSide(ctx context.Context, c spec.Config, o SideRestore, log *slog.Logge
 			err = errors.New(f.Problems[0])
 		}
 	}
-	return &sideCopy{Manager: New(instance.Offline(side, log)), production: asker, options: o, plan: plan}, err
+	return &sideCopy{Restorer: New(pgmgr.Offline(side, log)), production: asker, options: o, plan: plan}, err
 }
 
 // Claim creates the copy's directories. Of two restores into the same directory, only one succeeds.
@@ -153,10 +150,10 @@ func (s *sideCopy) Claim() error {
 }
 
 // Restore restores and recovers, and leaves the server shut down.
-func (s *sideCopy) Restore(ctx context.Context, g *instance.Gauge) (SideServer, recoveryResult, error) {
+func (s *sideCopy) Restore(ctx context.Context, g *pgmgr.Gauge) (SideServer, recoveryResult, error) {
 	cfg := s.Config()
-	g.Follow(func() instance.Headway {
-		return instance.Headway{Step: "method " + s.plan.method.Name, Bytes: disk.TreeBytes(s.options.Dir), Of: s.plan.Backup.Info.Size}
+	g.Follow(func() pgmgr.Headway {
+		return pgmgr.Headway{Step: "method " + s.plan.method.Name, Bytes: disk.TreeBytes(s.options.Dir), Of: s.plan.Backup.Info.Size}
 	})
 	r, err := s.fillSide(ctx, s.production, s.plan, s.options.RestoreOptions, g)
 	r.course.doubt = "" // the result has it
@@ -172,7 +169,7 @@ func resolved(path string) string {
 	return filepath.Join(disk.RealPath(there), strings.TrimPrefix(filepath.Clean(path), there))
 }
 
-func maySideRestore(c spec.Config, o SideRestore) error {
+func maySideRestore(c pgmgr.Config, o SideRestore) error {
 	const longestSocketDir = 107 - len("/run/.s.PGSQL.65535")
 	dir := resolved(o.Dir)
 	switch {
@@ -182,13 +179,13 @@ func maySideRestore(c spec.Config, o SideRestore) error {
 		return fmt.Errorf("%s is too long for a Unix socket in it: use at most %d bytes", dir, longestSocketDir)
 	case o.Port == c.Port:
 		return fmt.Errorf("port %d is production's: choose another", o.Port)
-	case strings.Contains(dir, spec.RetainedInfix):
+	case strings.Contains(dir, pgmgr.RetainedInfix):
 		return fmt.Errorf("%s is named like a retained data directory, and --finish deletes those: choose another name", dir)
 	}
-	places := append(instance.TablespacesOf(c.DataDir), c.DataDir, c.Home(), c.DataPath("pg_wal"), c.ConfPath(""), c.RunDir,
-		archive.SpoolPath(c))
+	places := append(pgmgr.TablespacesOf(c.DataDir), c.DataDir, c.Home(), c.DataPath("pg_wal"), c.ConfPath(""), c.RunDir,
+		pgmgr.SpoolPath(c))
 	for _, place := range places {
-		if place = resolved(place); spec.Within(dir, place) || spec.Within(place, dir) {
+		if place = resolved(place); pgmgr.PathWithin(dir, place) || pgmgr.PathWithin(place, dir) {
 			return fmt.Errorf("%s overlaps with production's %s: choose a separate directory", dir, place)
 		}
 	}
@@ -199,7 +196,7 @@ func maySideRestore(c spec.Config, o SideRestore) error {
 }
 
 // sideMethod tells the method where to restore, or refuses a method that might write to production's directories.
-func sideMethod(c spec.Config, m spec.Method, dir string) (spec.Method, error) {
+func sideMethod(c pgmgr.Config, m pgmgr.Method, dir string) (pgmgr.Method, error) {
 	if line, ok := AsBackRest(m); ok {
 		line = line.with(`(pg|db)\d*-path|link-(all|map)|tablespace-map(-all)?|(lock|spool|log)-path|delta|force`,
 			"--pg1-path="+dir+"/data", "--tablespace-map-all="+dir+"/tablespaces",
@@ -214,9 +211,9 @@ func sideMethod(c spec.Config, m spec.Method, dir string) (spec.Method, error) {
 	case m.NoParams:
 		return m, fmt.Errorf(
 			"method %s has no_params, so it can't be told where to restore, and would overwrite production's data directory", m.Name)
-	case slices.ContainsFunc(words, func(w string) bool { return filepath.IsAbs(w) && spec.Within(resolved(w), c.Home()) }):
+	case slices.ContainsFunc(words, func(w string) bool { return filepath.IsAbs(w) && pgmgr.PathWithin(resolved(w), c.Home()) }):
 		return m, fmt.Errorf("the command of method %s names production's data directory", m.Name)
-	case len(instance.TablespacesOf(c.DataDir)) > 0:
+	case len(pgmgr.TablespacesOf(c.DataDir)) > 0:
 		return m, fmt.Errorf(
 			"the cluster has tablespaces, and method %s would restore them over production's: only pgBackRest can be told to "+
 				"put them elsewhere", m.Name)
@@ -225,8 +222,8 @@ func sideMethod(c spec.Config, m spec.Method, dir string) (spec.Method, error) {
 }
 
 // fillSide runs the method and the recovery. production is asked for its configuration only.
-func (m *Manager) fillSide(
-	ctx context.Context, production *Manager, plan RestorePlan, o events.RestoreOptions, g *instance.Gauge,
+func (m *Restorer) fillSide(
+	ctx context.Context, production *Restorer, plan RestorePlan, o events.RestoreOptions, g *pgmgr.Gauge,
 ) (r recoveryResult, err error) {
 	cfg := m.Config()
 	// pgBackRest must not use production's spool, whether the method or restore_command calls it. A restore even empties
@@ -235,7 +232,7 @@ func (m *Manager) fillSide(
 		"PGBACKREST_PG1_PATH=" + cfg.DataDir, "PGBACKREST_ARCHIVE_ASYNC=n", "PGBACKREST_SPOOL_PATH=" + cfg.RunDir + "/spool",
 		"PGBACKREST_LOCK_PATH=" + cfg.RunDir, "PGBACKREST_LOG_PATH=" + cfg.RunDir, "PGDATA=" + cfg.DataDir,
 	}
-	left, err := m.Create.FillByMethod(ctx, cfg, env...)
+	left, err := m.FillByMethod(ctx, cfg, env...)
 	if err = errors.Join(err, isolate(cfg)); err != nil {
 		return r, err
 	}
@@ -245,7 +242,7 @@ func (m *Manager) fillSide(
 	}
 	const header = "# Written by `regent restore --into`. The backup's own files are in ../run/original.\n"
 	err = errors.Join(disk.WritePrivate(cfg.ConfFile(), []byte(header+pgconf.Format(settings))),
-		disk.WritePrivate(cfg.DataPath(spec.HBAConf), []byte("local all all trust\n")), disk.WritePrivate(cfg.DataPath(spec.IdentConf), nil))
+		disk.WritePrivate(cfg.DataPath(pgmgr.HBAConf), []byte("local all all trust\n")), disk.WritePrivate(cfg.DataPath(pgmgr.IdentConf), nil))
 	if err != nil {
 		return r, err
 	}
@@ -254,13 +251,13 @@ func (m *Manager) fillSide(
 		return r, err
 	}
 	defer endRetrying(cfg)
-	command, err := m.retrying(ctx, cfg, create.RestoreCommand(production.Config(), version, left), env...)
+	command, err := m.retrying(ctx, cfg, pgmgr.RestoreCommand(production.Config(), version, left), env...)
 	if err != nil {
 		return r, err
 	}
 	plan.unfiltered, cfg.AfterRecovery = command, detachSubscriptions+", subconninfo = 'host=/dev/null'" // it may be restarted
 	err = plan.own.of(m.KnownControl().SystemID).mustBeOwnWAL(func(name string) ([]byte, error) {
-		path, _ := m.Archive.FetchWith(ctx, cfg, command, name) // the command retries, and notes a failure
+		path, _ := m.FetchWith(ctx, cfg, command, name) // the command retries, and notes a failure
 		defer func() { _ = os.Remove(path) }()
 		segment, err := disk.ReadIfThere(path)
 		return segment, errors.Join(err, mustHaveRead(cfg))
@@ -300,12 +297,12 @@ func assignments(settings map[string]string) (all []string) {
 
 // isolate removes everything in the restored files that refers to production: configuration, slots and links. It
 // refuses data that needs such a link.
-func isolate(c spec.Config) error {
+func isolate(c pgmgr.Config) error {
 	original := filepath.Join(c.RunDir, "original")
 	err := os.MkdirAll(original, 0o700)
 	for _, name := range []string{
-		"postgresql.conf", "postgresql.base.conf", spec.AutoConf, spec.HBAConf, spec.IdentConf, "postmaster.pid",
-		instance.PostmasterOpts, spec.StandbySignal, "pg_replslot",
+		"postgresql.conf", "postgresql.base.conf", pgmgr.AutoConf, pgmgr.HBAConf, pgmgr.IdentConf, "postmaster.pid",
+		pgmgr.PostmasterOpts, pgmgr.StandbySignal, "pg_replslot",
 	} {
 		if disk.Exists(c.DataPath(name)) {
 			err = errors.Join(err, os.Rename(c.DataPath(name), filepath.Join(original, name)))
@@ -319,7 +316,7 @@ func isolate(c spec.Config) error {
 			if err != nil || e.Type()&fs.ModeSymlink == 0 {
 				return err
 			}
-			if to, err := filepath.EvalSymlinks(path); err == nil && spec.Within(to, filepath.Dir(c.DataDir)) {
+			if to, err := filepath.EvalSymlinks(path); err == nil && pgmgr.PathWithin(to, filepath.Dir(c.DataDir)) {
 				return nil
 			}
 			if err := os.Remove(path); err != nil {
@@ -328,7 +325,7 @@ func isolate(c spec.Config) error {
 			switch name, _ := filepath.Rel(c.DataDir, path); {
 			case name == "pg_wal":
 				return os.MkdirAll(filepath.Join(path, "archive_status"), 0o700)
-			case strings.HasPrefix(name, "pg_tblspc/") || !spec.Within(path, c.DataDir) && !spec.Within(path, original):
+			case strings.HasPrefix(name, "pg_tblspc/") || !pgmgr.PathWithin(path, c.DataDir) && !pgmgr.PathWithin(path, original):
 				return fmt.Errorf("%s was a link out of the directory, where the server would have changed production's files", path)
 			}
 			return nil
@@ -337,14 +334,14 @@ func isolate(c spec.Config) error {
 
 // sideSettings returns the whole configuration. Libraries are loaded as in production, because tables and WAL may need
 // them. None can start a background worker, so no subscription or job scheduler runs.
-func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[string]string, error) {
+func (m *Restorer) sideSettings(ctx context.Context, production *Restorer) (map[string]string, error) {
 	cfg, real := m.Config(), production.Config()
 	control, err := m.Control(ctx)
 	if err != nil {
 		return nil, err
 	}
 	atLeast := func(name string, values ...int) string {
-		return strconv.Itoa(slices.Max(append(values, spec.Atoi(real.Parameters[name]))))
+		return strconv.Itoa(slices.Max(append(values, pgmgr.Atoi(real.Parameters[name]))))
 	}
 	settings := map[string]string{
 		"listen_addresses": "", "port": strconv.Itoa(cfg.Port), "unix_socket_directories": cfg.RunDir, "unix_socket_permissions": "0700",
@@ -364,7 +361,7 @@ func (m *Manager) sideSettings(ctx context.Context, production *Manager) (map[st
 	if cfg.DataVersion() >= 18 {
 		settings["max_active_replication_origins"] = atLeast("max_active_replication_origins", 200)
 	}
-	maps.Copy(settings, instance.NoWorkers()) // in the file, they also apply when the operator starts the copy
+	maps.Copy(settings, pgmgr.NoWorkers()) // in the file, they also apply when the operator starts the copy
 	for _, name := range []string{"shared_preload_libraries", "dynamic_library_path"} {
 		value, err := production.SettingInFiles(ctx, real, name)
 		if err != nil {

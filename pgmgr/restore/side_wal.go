@@ -12,9 +12,8 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pgregent/regent/pgmgr/internal/archive"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -45,8 +44,8 @@ func filterFile(w *pgdata.WALFilter, path string) error {
 }
 
 // filterAll rewrites the segments in pg_wal, which PostgreSQL reads without restore_command.
-func filterAll(w *pgdata.WALFilter, cfg spec.Config) error {
-	names, err := archive.ArchivableIn(cfg.DataPath("pg_wal"))
+func filterAll(w *pgdata.WALFilter, cfg pgmgr.Config) error {
+	names, err := pgmgr.ArchivableIn(cfg.DataPath("pg_wal"))
 	slices.SortStableFunc(names, func(a, b string) int { return strings.Compare(a[8:], b[8:]) }) // by position, whatever the timeline
 	for _, name := range names {
 		if err == nil && pgdata.SegmentName.MatchString(name) {
@@ -58,8 +57,8 @@ func filterAll(w *pgdata.WALFilter, cfg spec.Config) error {
 
 // serveFilteredWAL returns a restore_command that runs the given one and then has this process filter the file. The two talk through
 // named pipes, so without this process no file gets through. stop returns why a file could not be filtered.
-func serveFilteredWAL(w *pgdata.WALFilter, cfg spec.Config, command string) (wrapped string, stop func() error, err error) {
-	backedUp, err := archive.ArchivableIn(cfg.DataPath("pg_wal"))
+func serveFilteredWAL(w *pgdata.WALFilter, cfg pgmgr.Config, command string) (wrapped string, stop func() error, err error) {
+	backedUp, err := pgmgr.ArchivableIn(cfg.DataPath("pg_wal"))
 	if err = errors.Join(err, filterAll(w, cfg)); err != nil {
 		return "", nil, err
 	}

@@ -31,15 +31,15 @@ func asArchivePush(command string) (backRestLine, bool) {
 }
 
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
-func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Findings) {
-	command, on, err := m.Archive.Command(ctx)
+func (m *Restorer) CheckArchive(ctx context.Context, primary bool, f *events.Findings) {
+	command, on, err := m.PrimaryArchiveCommand(ctx)
 	if err != nil {
 		f.Note("archive_command can't be read, so the backup tool is not checked: %v", err)
 	}
 	if !on || f.To <= f.From {
 		return
 	}
-	if failing := m.Archive.ArchiveReport().Failing; failing != "" {
+	if failing := m.ArchiveReport().Failing; failing != "" {
 		f.Refuse("WAL waits for the archive, and can't be archived after the upgrade: fix archive_command first (%s)", failing)
 	}
 	b, direct := asArchivePush(command)
@@ -69,7 +69,7 @@ func (m *Manager) CheckArchive(ctx context.Context, primary bool, f *events.Find
 
 // checkOnlyWriter keeps a copy of a cluster from taking the stanza from the original, whose WAL would be refused from then on. A
 // copy that is on the original's timeline fails to archive instead.
-func (m *Manager) checkOnlyWriter(ctx context.Context, b backRestLine, f *events.Findings) {
+func (m *Restorer) checkOnlyWriter(ctx context.Context, b backRestLine, f *events.Findings) {
 	own := m.ReadOwn(ctx, events.RestoreOptions{})
 	lineage, _ := own.lineage(own.Timeline) // the first timeline has none
 	s, err := b.info(ctx)
@@ -90,7 +90,7 @@ func (m *Manager) checkOnlyWriter(ctx context.Context, b backRestLine, f *events
 }
 
 // backRestBehind returns the pgBackRest that an archive_command with a wrapper presumably runs, or "".
-func (m *Manager) backRestBehind(command string) string {
+func (m *Restorer) backRestBehind(command string) string {
 	for _, method := range m.Config().Copies {
 		if b, ok := AsBackRest(method); ok {
 			return b.executable
@@ -106,8 +106,8 @@ func (m *Manager) backRestBehind(command string) string {
 
 // UpgradeStanza makes pgBackRest accept this primary's data in place of that of the system before. The old backups stay.
 // It does nothing unless archive_command calls pgBackRest, and never takes a stanza from any other system.
-func (m *Manager) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
-	command, on, err := m.Archive.Command(ctx)
+func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
+	command, on, err := m.PrimaryArchiveCommand(ctx)
 	b, direct := asArchivePush(command)
 	switch {
 	case err != nil:
@@ -134,7 +134,7 @@ func (m *Manager) UpgradeStanza(ctx context.Context, before events.SystemID) (ev
 		return "", err
 	}
 	m.Log.Info("pgBackRest's stanza is upgraded", "stanza", s.Name)
-	m.Archive.WakeArchiver()
+	m.WakeArchiver()
 	return events.ArchiveReady, nil
 }
 
@@ -155,4 +155,11 @@ func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) 
 		due = due || system != now
 	}
 	return due, nil
+}
+
+// CheckUpgrade tries the new binaries with this member's configuration while its server keeps running, and checks the archive.
+func (m *Restorer) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
+	f := m.Upgrader.CheckNewVersion(ctx, generation, o, primary)
+	m.CheckArchive(ctx, primary, &f)
+	return f
 }

@@ -8,9 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/archive"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -39,7 +37,7 @@ type course struct {
 
 // includes reports whether a position of a timeline is part of the course's history.
 func (c course) includes(tl events.Timeline, at events.LSN) bool {
-	fork, ancestor := instance.Straightened(c.lineage).ForkOf(tl)
+	fork, ancestor := pgmgr.Straightened(c.lineage).ForkOf(tl)
 	return c.timeline == 0 || tl == c.timeline || ancestor && at <= fork
 }
 
@@ -106,7 +104,7 @@ func (h chronology) latest(from events.Timeline) course {
 		c.timeline = max(c.timeline, b.timeline)
 	}
 	c.lineage, _ = h.inArchive(c.timeline)
-	for tl := c.timeline + 1; tl <= c.timeline+1+archive.WidestGap; tl++ {
+	for tl := c.timeline + 1; tl <= c.timeline+1+pgmgr.WidestGap; tl++ {
 		if l, there := h.inArchive(tl); there {
 			c.timeline, c.lineage = tl, l
 		}
@@ -168,7 +166,7 @@ func (h chronology) choose(o events.RestoreOptions, named string) (course, error
 		latest.head = cmp.Or(c.head, latest.timeline)
 		return latest, nil
 	case named != "":
-		tl := events.Timeline(spec.Atoi(named))
+		tl := events.Timeline(pgmgr.Atoi(named))
 		c = course{timeline: tl, head: cmp.Or(c.head, tl)} // where it was in doubt, the operator has said which is the cluster's
 		c.lineage, _ = h.inArchive(c.timeline)
 		return c, nil

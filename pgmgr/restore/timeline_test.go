@@ -10,8 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -81,7 +80,7 @@ func TestTheTimelineIsChosenByTheClustersHistory(t *testing.T) {
 		h.own = ownData{Timeline: c.own, Current: c.stopped == 0, control: pgdata.Control{CheckpointLSN: c.stopped}}
 		if c.ownFile != "" {
 			h.own.dir = t.TempDir()
-			path := spec.Config{DataDir: h.own.dir}.WALPath(pgdata.HistoryFile(c.own))
+			path := pgmgr.Config{DataDir: h.own.dir}.WALPath(pgdata.HistoryFile(c.own))
 			if err := errors.Join(os.Mkdir(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(c.ownFile), 0o600)); err != nil {
 				t.Fatal(err)
 			}
@@ -103,7 +102,7 @@ func TestABackupPastAForkThatALaterRestoreUndercutIsNotInTheHistory(t *testing.T
 	t.Parallel()
 	c := course{timeline: 3, lineage: pgdata.Lineage{{Timeline: 1, LSN: 500}, {Timeline: 2, LSN: 300}}}
 	if !c.includes(1, 300) || c.includes(1, 400) || c.includes(2, 600) || !c.includes(3, 900) || c.includes(4, 100) {
-		t.Errorf("%+v", instance.Straightened(c.lineage))
+		t.Errorf("%+v", pgmgr.Straightened(c.lineage))
 	}
 }
 

@@ -16,9 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -40,7 +38,7 @@ type Verification struct {
 
 // VerifyBackup makes a side restore, checks the copy for corruption, and removes it, also after a failure or when ctx
 // ends. Every fault is an error, including a gap in the archive. No log is left, so the error quotes what matters.
-func VerifyBackup(ctx context.Context, c spec.Config, o SideRestore, g *instance.Gauge, log *slog.Logger) (v Verification, err error) {
+func VerifyBackup(ctx context.Context, c pgmgr.Config, o SideRestore, g *pgmgr.Gauge, log *slog.Logger) (v Verification, err error) {
 	began := time.Now()
 	s, err := PlanSide(ctx, c, o, log)
 	if err != nil {
@@ -94,7 +92,7 @@ func (s *sideCopy) Remove(ctx context.Context) error {
 }
 
 // checkChecksums reads every page of the stopped copy. That includes the kinds of indexes that amcheck can't check.
-func (s *sideCopy) checkChecksums(ctx context.Context, v *Verification, g *instance.Gauge) error {
+func (s *sideCopy) checkChecksums(ctx context.Context, v *Verification, g *pgmgr.Gauge) error {
 	control, err := s.Control(ctx)
 	if err != nil {
 		return err
@@ -104,7 +102,7 @@ func (s *sideCopy) checkChecksums(ctx context.Context, v *Verification, g *insta
 		return nil
 	}
 	g.SetStep("checking data checksums")
-	if out, err := s.Run(ctx, instance.Tool{Name: "pg_checksums", Args: []string{"--check", "-D", s.Config().DataDir}}); err != nil {
+	if out, err := s.RunTool(ctx, pgmgr.Tool{Name: "pg_checksums", Args: []string{"--check", "-D", s.Config().DataDir}}); err != nil {
 		return quoting("pg_checksums", out, err)
 	}
 	v.Passed = append(v.Passed, "pg_checksums found no damaged page")
@@ -112,7 +110,7 @@ func (s *sideCopy) checkChecksums(ctx context.Context, v *Verification, g *insta
 }
 
 // CheckRelations starts the copy, and checks the tables and B-tree indexes of every database.
-func (s *sideCopy) CheckRelations(ctx context.Context, v *Verification, withTool bool, g *instance.Gauge) error {
+func (s *sideCopy) CheckRelations(ctx context.Context, v *Verification, withTool bool, g *pgmgr.Gauge) error {
 	cfg := s.Config()
 	version, unknown := s.ServerVersion(ctx)
 	control, err := s.Control(ctx)
@@ -125,7 +123,7 @@ func (s *sideCopy) CheckRelations(ctx context.Context, v *Verification, withTool
 	}
 	var databases []string
 	var faults error
-	err = s.Create.RunAlone(ctx, cfg, version, control, assignments(settings), func(ctx context.Context, conn *pgconn.PgConn) (err error) {
+	err = s.RunAlone(ctx, cfg, version, control, assignments(settings), func(ctx context.Context, conn *pgconn.PgConn) (err error) {
 		if databases, faults = unlockDatabases(ctx, conn); faults != nil {
 			return nil
 		}
@@ -157,7 +155,7 @@ func unlockDatabases(ctx context.Context, conn *pgconn.PgConn) ([]string, error)
 	if err != nil {
 		return nil, err
 	}
-	return session.Column(ctx, conn, "SELECT datname FROM pg_catalog.pg_database"+which+" ORDER BY 1")
+	return pgmgr.QueryColumn(ctx, conn, "SELECT datname FROM pg_catalog.pg_database"+which+" ORDER BY 1")
 }
 
 // relationChecksSQL generates the statements that stand in for pg_amcheck. The cast to text reads the TOAST data too.
@@ -170,16 +168,16 @@ const relationChecksSQL = `SELECT CASE c.relkind
 
 func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, withTool bool) error {
 	cfg := s.Config()
-	conn, err := session.Target{
-		Host: cfg.RunDir, Port: cfg.Port, Database: name, App: session.AppOperation, Version: version / 10000, Superuser: true,
-		As: spec.Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},
+	conn, err := pgmgr.Target{
+		Host: cfg.RunDir, Port: cfg.Port, Database: name, App: pgmgr.AppOperation, Version: version / 10000, Superuser: true,
+		As: pgmgr.Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},
 	}.Connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer session.HangUp(conn)
+	defer pgmgr.HangUp(conn)
 	// Nobody will finish the copy's prepared transactions, and a check would wait for their locks forever.
-	open, err := session.Column(ctx, conn, "SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts "+
+	open, err := pgmgr.QueryColumn(ctx, conn, "SELECT pg_catalog.format('ROLLBACK PREPARED %L', gid) FROM pg_catalog.pg_prepared_xacts "+
 		"WHERE database = pg_catalog.current_database()")
 	if err = cmp.Or(err, execEach(ctx, conn, open)); err != nil {
 		return err
@@ -191,13 +189,13 @@ func (s *sideCopy) checkDatabase(ctx context.Context, version int, name string, 
 	}
 	if withTool {
 		// A bare name could be taken for a connection string.
-		out, err := s.Run(ctx, instance.Tool{Name: "pg_amcheck", Args: []string{
+		out, err := s.RunTool(ctx, pgmgr.Tool{Name: "pg_amcheck", Args: []string{
 			"--host=" + cfg.RunDir, "--port=" + strconv.Itoa(cfg.Port), "--username=" + cfg.Superuser.Username, "--no-password",
 			"--heapallindexed", pgconf.Conninfo{}.Add("dbname", name).String(),
 		}})
 		return quoting("pg_amcheck", out, err)
 	}
-	checks, err := session.Column(ctx, conn, relationChecksSQL)
+	checks, err := pgmgr.QueryColumn(ctx, conn, relationChecksSQL)
 	return cmp.Or(err, execEach(ctx, conn, checks))
 }
 

@@ -12,9 +12,8 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // Moving a data directory takes many renames if it has external tablespaces or WAL. So the destinations are cleared
@@ -43,7 +42,7 @@ type movedPlace struct {
 	Prefix string `json:"prefix"`
 }
 
-func (v *moveNote) add(c spec.Config, o ExternalDir, place string) {
+func (v *moveNote) add(c pgmgr.Config, o ExternalDir, place string) {
 	link := strings.TrimPrefix(o.Link, filepath.Clean(c.DataDir)+"/")
 	v.Places = append(v.Places, movedPlace{Link: link, Place: place, Prefix: o.Prefix})
 }
@@ -169,7 +168,7 @@ func (f fileOps) moveEntries(from ExternalDir, to string) error {
 
 // EndMoves completes or undoes any interrupted move, so that the data directory and every retained directory are
 // consistent.
-func (m *Manager) EndMoves() error {
+func (m *Store) EndMoves() error {
 	home := m.Config().Home()
 	retainedDirs, err := m.Shelves()
 	if err != nil && disk.Exists(filepath.Dir(home)) {
@@ -178,7 +177,7 @@ func (m *Manager) EndMoves() error {
 	for _, dir := range append(retainedDirs, home) {
 		path := filepath.Join(dir, moveName)
 		note, err := os.ReadFile(path)
-		if errors.Is(err, os.ErrNotExist) || strings.HasSuffix(dir, spec.RemovedEnd) && dir != home {
+		if errors.Is(err, os.ErrNotExist) || strings.HasSuffix(dir, pgmgr.RemovedEnd) && dir != home {
 			continue
 		}
 		var v moveNote
@@ -216,10 +215,10 @@ func unusedName(path string) string {
 // evict moves files out of an external directory that retained data came from. They were written there since, by a
 // restore or a copy that left no link to them. They become part of a generation's retained directory, and are deleted
 // with it.
-func (m *Manager) evict(cfg spec.Config, o ExternalDir, generation string) error {
+func (m *Store) evict(cfg pgmgr.Config, o ExternalDir, generation string) error {
 	found := false
 	err := o.Each(func(string) error { found = true; return nil })
-	others, unknown := instance.FindOthersTablespaces(cfg)
+	others, unknown := pgmgr.FindOthersTablespaces(cfg)
 	switch {
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
@@ -230,13 +229,13 @@ func (m *Manager) evict(cfg spec.Config, o ExternalDir, generation string) error
 	case slices.Contains(others, o.Place):
 		return fmt.Errorf("%s is used by another server on this host now", o.Place)
 	}
-	retainedDir, beside := cfg.RetainedDir(generation), o.Place+spec.RetainedSuffix(generation)
+	retainedDir, beside := cfg.RetainedDir(generation), o.Place+pgmgr.RetainedSuffix(generation)
 	links := filepath.Join(retainedDir, "pg_tblspc")
 	m.Files.step()
 	if err := errors.Join(os.MkdirAll(links, 0o700), os.MkdirAll(beside, 0o700)); err != nil {
 		return err
 	}
-	if !slices.Contains(instance.TablespacesOf(retainedDir), beside) {
+	if !slices.Contains(pgmgr.TablespacesOf(retainedDir), beside) {
 		if err := m.Files.link(retainedDir, "pg_tblspc/"+filepath.Base(unusedName(filepath.Join(links, "unlinked"))), beside); err != nil {
 			return err
 		}
@@ -248,7 +247,7 @@ func (m *Manager) evict(cfg spec.Config, o ExternalDir, generation string) error
 
 // EvictAll clears the external directories that any retained data came from. Of tablespaces it moves only the files of
 // that major version.
-func (m *Manager) EvictAll(cfg spec.Config, major int, generation string) error {
+func (m *Store) EvictAll(cfg pgmgr.Config, major int, generation string) error {
 	for _, o := range m.Vacated() {
 		if o.Prefix == "" || o.Prefix == TablespacePrefix(major) {
 			if err := m.evict(cfg, o, generation); err != nil {
@@ -261,13 +260,13 @@ func (m *Manager) EvictAll(cfg spec.Config, major int, generation string) error 
 
 // Vacated returns the external directories that retained data has when it is in use. Those of the most recently used
 // data come last.
-func (m *Manager) Vacated() (found []ExternalDir) {
+func (m *Store) Vacated() (found []ExternalDir) {
 	retainedDirs, _ := m.Shelves() // then none is known
-	used := func(dir string) int64 { return disk.Modified(filepath.Join(dir, spec.LiveControl)).Unix() }
+	used := func(dir string) int64 { return disk.Modified(filepath.Join(dir, pgmgr.LiveControl)).Unix() }
 	slices.SortStableFunc(retainedDirs, func(a, b string) int { return cmp.Compare(used(a), used(b)) })
 	for _, dir := range retainedDirs {
-		for _, o := range ExternalDirs(spec.Config{DataDir: dir}) {
-			place, moved := strings.CutSuffix(o.Place, dir[strings.LastIndex(dir, spec.RetainedInfix):])
+		for _, o := range ExternalDirs(pgmgr.Config{DataDir: dir}) {
+			place, moved := strings.CutSuffix(o.Place, dir[strings.LastIndex(dir, pgmgr.RetainedInfix):])
 			if moved && o.Prefix != TablespacePrefix(0) {
 				found = append(found, ExternalDir{Link: o.Link, Place: place, Prefix: o.Prefix})
 			}
@@ -277,7 +276,7 @@ func (m *Manager) Vacated() (found []ExternalDir) {
 }
 
 // clearHome moves a data directory that holds files, but no cluster, to the leftovers.
-func (m *Manager) clearHome(cfg spec.Config) error {
+func (m *Store) clearHome(cfg pgmgr.Config) error {
 	if empty, err := disk.IsEmpty(cfg.Home()); err != nil || empty {
 		return err
 	}

@@ -14,10 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // A retained directory holds a generation of data that is not in use. Exported names call it a shelf. It is next to the
@@ -36,11 +34,11 @@ type ExternalDir struct {
 func TablespacePrefix(major int) string { return fmt.Sprintf("PG_%d_", major) }
 
 // ExternalDirs lists the directories that the data directory links to.
-func ExternalDirs(c spec.Config) []ExternalDir {
+func ExternalDirs(c pgmgr.Config) []ExternalDir {
 	all := []ExternalDir{{Link: c.DataPath("pg_wal")}}
-	entries, _ := os.ReadDir(c.DataPath("pg_tblspc"))       // incomplete data has none
-	assumed, _ := os.ReadFile(c.DataPath(spec.VersionName)) // most data has none
-	prefix := TablespacePrefix(cmp.Or(c.DataVersion(), spec.Atoi(string(assumed))))
+	entries, _ := os.ReadDir(c.DataPath("pg_tblspc"))        // incomplete data has none
+	assumed, _ := os.ReadFile(c.DataPath(pgmgr.VersionName)) // most data has none
+	prefix := TablespacePrefix(cmp.Or(c.DataVersion(), pgmgr.Atoi(string(assumed))))
 	for _, e := range entries {
 		all = append(all, ExternalDir{Link: c.DataPath("pg_tblspc/" + e.Name()), Prefix: prefix})
 	}
@@ -49,7 +47,7 @@ func ExternalDirs(c spec.Config) []ExternalDir {
 		if _, err := os.Readlink(o.Link); err != nil {
 			continue
 		}
-		if o.Place = disk.RealPath(o.Link); o.Place != o.Link && !spec.Within(o.Place, disk.RealPath(c.DataDir)) {
+		if o.Place = disk.RealPath(o.Link); o.Place != o.Link && !pgmgr.PathWithin(o.Place, disk.RealPath(c.DataDir)) {
 			found = append(found, o)
 		}
 	}
@@ -69,26 +67,26 @@ func (o ExternalDir) Each(f func(path string) error) error {
 
 // Shelve moves the data to the retained directory of that generation, and leaves the data directory empty. A marker
 // moves with the data.
-func (m *Manager) Shelve(ctx context.Context, generation string) error {
+func (m *Store) Shelve(ctx context.Context, generation string) error {
 	const op = "move the data to its retained directory"
 	cfg := m.Config()
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return err
 	}
 	if err := m.shelve(ctx, cfg, generation); err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
 	m.Files.step()
 	if err := os.MkdirAll(cfg.Home(), 0o700); err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
 	m.ForgetControl()
 	m.Files.step()
 	return m.Unmark()
 }
 
-func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string) error {
-	end, retainedDir := spec.RetainedSuffix(generation), cfg.RetainedDir(generation)
+func (m *Store) shelve(ctx context.Context, cfg pgmgr.Config, generation string) error {
+	end, retainedDir := pgmgr.RetainedSuffix(generation), cfg.RetainedDir(generation)
 	if err := m.EndMoves(); err != nil {
 		return err
 	}
@@ -99,7 +97,7 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 		return m.MoveAside("keep the data that was put in place of an interrupted restore")
 	}
 	if empty, err := disk.IsEmpty(retainedDir); err != nil || !empty {
-		if err != nil || instance.LooksLikeCluster(cfg.DataDir) {
+		if err != nil || pgmgr.LooksLikeCluster(cfg.DataDir) {
 			return errors.Join(fmt.Errorf("%s is in the way: move it elsewhere", retainedDir), err)
 		}
 		return m.clearHome(cfg) // the data is already retained, and something was written here since
@@ -107,7 +105,7 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 	if err := m.labelData(ctx, cfg); err != nil {
 		return err
 	}
-	others, err := instance.FindOthersTablespaces(cfg)
+	others, err := pgmgr.FindOthersTablespaces(cfg)
 	if err != nil {
 		return err
 	}
@@ -117,7 +115,7 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 			continue
 		}
 		if o.Prefix == "" { // a new copy should have its WAL there too
-			if err := m.Files.write(instance.WALLinkPath(cfg), []byte(o.Place)); err != nil {
+			if err := m.Files.write(pgmgr.WALLinkPath(cfg), []byte(o.Place)); err != nil {
 				return err
 			}
 		}
@@ -131,22 +129,22 @@ func (m *Manager) shelve(ctx context.Context, cfg spec.Config, generation string
 }
 
 // labelData writes the version and the marker into the data directory, so that they move with it.
-func (m *Manager) labelData(ctx context.Context, cfg spec.Config) error {
-	if cfg.DataVersion() == 0 && !disk.Exists(cfg.DataPath(spec.VersionName)) {
+func (m *Store) labelData(ctx context.Context, cfg pgmgr.Config) error {
+	if cfg.DataVersion() == 0 && !disk.Exists(cfg.DataPath(pgmgr.VersionName)) {
 		version, err := m.ServerVersion(ctx)
 		if err == nil {
-			err = m.Files.write(cfg.DataPath(spec.VersionName), []byte(strconv.Itoa(version/10000)))
+			err = m.Files.write(cfg.DataPath(pgmgr.VersionName), []byte(strconv.Itoa(version/10000)))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return m.Files.mirror(m.MarkerPath(), cfg.DataPath(instance.MarkerName))
+	return m.Files.mirror(m.MarkerPath(), cfg.DataPath(pgmgr.MarkerName))
 }
 
 // vacate renames what an earlier retained directory of the same name left next to an external directory. It never
 // deletes that, because the operator may have moved the retained directory away to keep it.
-func (m *Manager) vacate(o ExternalDir, end string) error {
+func (m *Store) vacate(o ExternalDir, end string) error {
 	if empty, err := disk.IsEmpty(o.Place + end); err != nil || empty || len(o.Entries()) == 0 {
 		return err
 	}
@@ -158,31 +156,31 @@ func (m *Manager) vacate(o ExternalDir, end string) error {
 // Unshelve moves a retained generation into the empty data directory. The data directory stays empty if there is no
 // such generation, or if an upgrade with links has taken its files. What a failed restore left in the generation's
 // external directories is moved to a retained directory for leftovers.
-func (m *Manager) Unshelve(generation string) error {
+func (m *Store) Unshelve(generation string) error {
 	const op = "move the retained data into place"
 	cfg := m.Config()
 	m.ForgetControl()
 	if err := m.unshelve(cfg, generation); err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
-	return fail.Unavailable(op, errors.Join(m.Files.Remove(cfg.DataPath(instance.MarkerName)), m.Files.Remove(cfg.DataPath(spec.VersionName))))
+	return pgmgr.Unavailable(op, errors.Join(m.Files.Remove(cfg.DataPath(pgmgr.MarkerName)), m.Files.Remove(cfg.DataPath(pgmgr.VersionName))))
 }
 
-func (m *Manager) unshelve(cfg spec.Config, generation string) error {
-	kept := spec.Config{DataDir: cfg.RetainedDir(generation)}
+func (m *Store) unshelve(cfg pgmgr.Config, generation string) error {
+	kept := pgmgr.Config{DataDir: cfg.RetainedDir(generation)}
 	if err := m.EndMoves(); err != nil || !disk.Exists(kept.DataDir) {
 		return err
 	}
-	if !disk.Exists(kept.DataPath(spec.LiveControl)) && disk.Exists(kept.DataPath(spec.DisabledControl)) {
+	if !disk.Exists(kept.DataPath(pgmgr.LiveControl)) && disk.Exists(kept.DataPath(pgmgr.DisabledControl)) {
 		return m.Files.RemoveRetained(kept, false)
 	}
-	if instance.LooksLikeCluster(cfg.DataDir) {
+	if pgmgr.LooksLikeCluster(cfg.DataDir) {
 		return fmt.Errorf("%s holds other data, which has to be moved away first", cfg.DataDir)
 	}
 	if err := m.clearHome(cfg); err != nil {
 		return err
 	}
-	move := moveNote{End: spec.RetainedSuffix(generation)}
+	move := moveNote{End: pgmgr.RetainedSuffix(generation)}
 	for _, o := range ExternalDirs(kept) {
 		if place, moved := strings.CutSuffix(o.Place, move.End); moved {
 			if err := m.evict(cfg, ExternalDir{Place: place, Prefix: o.Prefix}, Leftovers); err != nil {
@@ -192,64 +190,64 @@ func (m *Manager) unshelve(cfg spec.Config, generation string) error {
 		}
 	}
 	// Another generation's marker would make this data look disposable.
-	if err := m.Files.mirror(kept.DataPath(instance.MarkerName), m.MarkerPath()); err != nil {
+	if err := m.Files.mirror(kept.DataPath(pgmgr.MarkerName), m.MarkerPath()); err != nil {
 		return err
 	}
 	return m.Files.move(kept.DataDir, cfg.Home(), move, false)
 }
 
 // Shelf returns the retained directory of a generation, and whether it holds data that can be started.
-func (m *Manager) Shelf(generation string) (dir string, usable bool) {
-	kept := spec.Config{DataDir: m.Config().RetainedDir(generation)}
-	return kept.DataDir, kept.DataVersion() != 0 && disk.Exists(kept.DataPath(spec.LiveControl)) && disk.Exists(kept.DataPath("base"))
+func (m *Store) Shelf(generation string) (dir string, usable bool) {
+	kept := pgmgr.Config{DataDir: m.Config().RetainedDir(generation)}
+	return kept.DataDir, kept.DataVersion() != 0 && disk.Exists(kept.DataPath(pgmgr.LiveControl)) && disk.Exists(kept.DataPath("base"))
 }
 
 // Shelves lists the retained directories.
-func (m *Manager) Shelves() ([]string, error) {
+func (m *Store) Shelves() ([]string, error) {
 	parent, name := filepath.Split(m.Config().Home())
 	entries, err := os.ReadDir(parent)
 	var found []string
 	for _, e := range entries {
-		if e.IsDir() && strings.HasPrefix(e.Name(), name+spec.RetainedInfix) {
+		if e.IsDir() && strings.HasPrefix(e.Name(), name+pgmgr.RetainedInfix) {
 			found = append(found, filepath.Join(parent, e.Name()))
 		}
 	}
-	return found, fail.Unavailable("list the retained data directories", err)
+	return found, pgmgr.Unavailable("list the retained data directories", err)
 }
 
 // ClearShelves deletes all retained directories, except one in which a process runs.
-func (m *Manager) ClearShelves() error {
+func (m *Store) ClearShelves() error {
 	const op = "delete the retained data"
 	if err := m.EndMoves(); err != nil {
-		return fail.OrUnavailable(op, err)
+		return pgmgr.OrUnavailable(op, err)
 	}
 	retainedDirs, err := m.Shelves()
 	for _, dir := range retainedDirs {
 		m.Log.Info("deleting a retained data directory", "folder", dir)
-		err = errors.Join(err, m.Files.RemoveRetained(spec.Config{DataDir: dir}, false))
+		err = errors.Join(err, m.Files.RemoveRetained(pgmgr.Config{DataDir: dir}, false))
 	}
-	return fail.OrUnavailable(op, err)
+	return pgmgr.OrUnavailable(op, err)
 }
 
 // RemoveRetained deletes a retained directory, and what an interrupted call left of it. draft is true for the
 // unfinished result of an upgrade, which alone has files in external directories that are not its own.
-func (f fileOps) RemoveRetained(c spec.Config, draft bool) error {
-	if err := instance.NoServerIn(c.DataDir); err != nil {
+func (f fileOps) RemoveRetained(c pgmgr.Config, draft bool) error {
+	if err := pgmgr.NoServerIn(c.DataDir); err != nil {
 		return err
 	}
-	name := strings.TrimSuffix(c.DataDir, spec.RemovedEnd)
-	gone, at := spec.Config{DataDir: name + spec.RemovedEnd}, strings.LastIndex(name, spec.RetainedInfix)
-	if err := f.removeRenamed(gone, spec.Config{DataDir: name[:at]}, name[at:], draft); err != nil || !disk.Exists(c.DataDir) {
+	name := strings.TrimSuffix(c.DataDir, pgmgr.RemovedEnd)
+	gone, at := pgmgr.Config{DataDir: name + pgmgr.RemovedEnd}, strings.LastIndex(name, pgmgr.RetainedInfix)
+	if err := f.removeRenamed(gone, pgmgr.Config{DataDir: name[:at]}, name[at:], draft); err != nil || !disk.Exists(c.DataDir) {
 		return err
 	}
 	if err := f.Rename(c.DataDir, gone.DataDir); err != nil {
 		return err
 	}
-	return f.removeRenamed(gone, spec.Config{DataDir: name[:at]}, name[at:], draft)
+	return f.removeRenamed(gone, pgmgr.Config{DataDir: name[:at]}, name[at:], draft)
 }
 
 // removeRenamed never deletes files that the live data directory links to.
-func (f fileOps) removeRenamed(gone, live spec.Config, end string, draft bool) error {
+func (f fileOps) removeRenamed(gone, live pgmgr.Config, end string, draft bool) error {
 	used := ExternalDirs(live)
 	for _, o := range ExternalDirs(gone) {
 		var err error
@@ -270,7 +268,7 @@ func (f fileOps) removeRenamed(gone, live spec.Config, end string, draft bool) e
 }
 
 // CheckRetention finds what prevents retaining the data, and returns the disks that lack space for a second copy.
-func CheckRetention(c spec.Config, f *events.Findings) (tight []string) {
+func CheckRetention(c pgmgr.Config, f *events.Findings) (tight []string) {
 	need, where := map[uint64]int64{}, map[uint64]string{}
 	for place, size := range sizesOf(c) {
 		var it, parent unix.Stat_t
@@ -298,7 +296,7 @@ func CheckRetention(c spec.Config, f *events.Findings) (tight []string) {
 }
 
 // sizesOf returns the size of the data in each of its directories, without WAL.
-func sizesOf(c spec.Config) map[string]int64 {
+func sizesOf(c pgmgr.Config) map[string]int64 {
 	sizes := map[string]int64{c.Home(): disk.TreeBytes(c.Home())}
 	for _, o := range ExternalDirs(c) {
 		sizes[o.Place] = 0
@@ -310,7 +308,7 @@ func sizesOf(c spec.Config) map[string]int64 {
 }
 
 // DataBytes estimates the size of the data, without WAL.
-func DataBytes(c spec.Config) (sum int64) {
+func DataBytes(c pgmgr.Config) (sum int64) {
 	for _, n := range sizesOf(c) {
 		sum += n
 	}
@@ -329,11 +327,11 @@ type Made struct {
 }
 
 // Describe writes the generation into the data directory, and describes the data.
-func Describe(ctx context.Context, in *instance.Instance, generation string) (Made, error) {
-	cfg := in.Config()
-	control, err := in.ReadControl(ctx)
+func Describe(ctx context.Context, m *pgmgr.Manager, generation string) (Made, error) {
+	cfg := m.Config()
+	control, err := m.ReadControl(ctx)
 	if err == nil {
-		err = disk.WritePrivate(cfg.DataPath(spec.StampName), []byte(generation))
+		err = disk.WritePrivate(cfg.DataPath(pgmgr.StampName), []byte(generation))
 	}
 	return Made{System: control.SystemID, Timeline: control.Timeline(), Bytes: DataBytes(cfg)}, err
 }

@@ -19,20 +19,18 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
 
 const openDatabases = "SELECT datname FROM pg_catalog.pg_database WHERE datallowconn AND datconnlimit <> -2 ORDER BY 1"
 
-// CheckUpgrade tries the new binaries with this member's configuration while its server keeps running. On the primary
+// CheckNewVersion tries the new binaries with this member's configuration while its server keeps running. On the primary
 // it also runs pg_upgrade --check. A check that cannot be made counts as a problem. The caller must call ScrapUpgrade
 // afterwards.
-func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
+func (m *Upgrader) CheckNewVersion(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
 	cfg := m.Config()
 	f := events.Findings{From: cfg.DataVersion(), BinDir: cfg.BinariesDir(), Bytes: retained.DataBytes(cfg)}
 	if err := m.checkUpgrade(ctx, generation, o, primary, &f); err != nil {
@@ -45,7 +43,7 @@ func (m *Manager) CheckUpgrade(ctx context.Context, generation string, o events.
 	return f
 }
 
-func (m *Manager) checkUpgrade(
+func (m *Upgrader) checkUpgrade(
 	ctx context.Context, generation string, o events.UpgradeOptions, primary bool, f *events.Findings,
 ) (err error) {
 	cfg, next := m.Config(), m.draft(generation, o.BinDir)
@@ -56,7 +54,7 @@ func (m *Manager) checkUpgrade(
 			return fmt.Errorf("%s: %w: install the new version's server and client on every member", next.Config().Tool(name), err)
 		}
 	}
-	if f.To, err = instance.ProgramsMajor(ctx, next.Config()); err != nil {
+	if f.To, err = pgmgr.ProgramsMajor(ctx, next.Config()); err != nil {
 		return err
 	}
 	if f.To <= f.From {
@@ -65,8 +63,8 @@ func (m *Manager) checkUpgrade(
 	if strings.ContainsAny(cfg.ConfFile()+cfg.RunDir+next.Config().DataDir+o.BinDir, "'\"`$\\\n") {
 		return fmt.Errorf("pg_upgrade passes the directory names to a shell, so they can't contain quotes, $ or \\")
 	}
-	for _, dir := range instance.TablespacesOf(cfg.DataDir) {
-		if spec.Within(disk.RealPath(dir), cfg.Home()) {
+	for _, dir := range pgmgr.TablespacesOf(cfg.DataDir) {
+		if pgmgr.PathWithin(disk.RealPath(dir), cfg.Home()) {
 			f.Refuse("the tablespace %s is inside the data directory, and would stay with the old data: move it out", dir)
 		}
 	}
@@ -112,8 +110,8 @@ func (m *Manager) checkUpgrade(
 }
 
 // rehearse makes the primary's own checks, and estimates the outage from their speed.
-func (m *Manager) rehearse(
-	ctx context.Context, next *instance.Instance, o events.UpgradeOptions, took trialTimes, f *events.Findings,
+func (m *Upgrader) rehearse(
+	ctx context.Context, next *pgmgr.Manager, o events.UpgradeOptions, took trialTimes, f *events.Findings,
 ) error {
 	began := time.Now()
 	err := m.askPgUpgrade(ctx, next, o)
@@ -131,7 +129,7 @@ func (m *Manager) rehearse(
 
 // checkSchema loads the schema into the new version as a trial. It refuses on an error that is certain to recur, and
 // warns of any other.
-func (m *Manager) checkSchema(ctx context.Context, next *instance.Instance, f *events.Findings) {
+func (m *Upgrader) checkSchema(ctx context.Context, next *pgmgr.Manager, f *events.Findings) {
 	var failed *schemaError
 	switch err := m.trySchema(ctx, next); {
 	case err == nil:
@@ -163,7 +161,7 @@ const extensionMembersSQL = `SELECT DISTINCT n FROM pg_catalog.pg_depend d, unne
 // failsForCertain reports whether the statement uses something that the new version lacks, and involves no extension.
 // The trial differs from pg_upgrade only for extensions: it installs their newest versions, whereas pg_upgrade copies
 // the old objects.
-func (m *Manager) failsForCertain(ctx context.Context, e *schemaError) bool {
+func (m *Upgrader) failsForCertain(ctx context.Context, e *schemaError) bool {
 	// Unknown column, function, table or other object; ambiguous function; wrong type; syntax; invalid value.
 	if !slices.Contains([]string{"42703", "42883", "42P01", "42704", "42725", "42804", "42601", "22023"}, e.code) || e.statement == "" {
 		return false
@@ -180,7 +178,7 @@ func (m *Manager) failsForCertain(ctx context.Context, e *schemaError) bool {
 }
 
 // likeOptions returns the initdb options for a cluster that pg_upgrade accepts as the running server's successor.
-func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) {
+func (m *Upgrader) likeOptions(ctx context.Context, major int) ([]string, error) {
 	cfg := m.Config()
 	rows, err := m.AskIn(ctx, cfg.AgentDatabase(), `SELECT pg_catalog.to_json(d) FROM
 		(SELECT *, pg_catalog.pg_encoding_to_char(encoding) AS charset FROM pg_catalog.pg_database WHERE datname = 'template0') d`)
@@ -215,7 +213,7 @@ func (m *Manager) likeOptions(ctx context.Context, major int) ([]string, error) 
 
 // bestTransfer returns the fastest transfer mode that leaves the old data usable. It does not clone if there are
 // tablespaces, which may be on other file systems.
-func bestTransfer(c, draft spec.Config) string {
+func bestTransfer(c, draft pgmgr.Config) string {
 	from, err := os.Open(c.DataPath("PG_VERSION"))
 	if err != nil {
 		return events.TransferCopy
@@ -226,24 +224,24 @@ func bestTransfer(c, draft spec.Config) string {
 		return events.TransferCopy
 	}
 	defer func() { _ = to.Close() }()
-	if len(instance.TablespacesOf(c.DataDir)) > 0 || unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) != nil {
+	if len(pgmgr.TablespacesOf(c.DataDir)) > 0 || unix.IoctlFileClone(int(to.Fd()), int(from.Fd())) != nil {
 		return events.TransferCopy
 	}
 	return events.TransferClone
 }
 
 // checkDefaults warns of settings that were made for the old version's default.
-func checkDefaults(c spec.Config, f *events.Findings) {
+func checkDefaults(c pgmgr.Config, f *events.Findings) {
 	params, _ := c.ServerParameters(f.To * 10000)
 	if set := c.Parameters[pgconf.MaxLocks]; set != "" && f.From < pgconf.LocksDoubledIn && f.To >= pgconf.LocksDoubledIn {
 		f.Note("%s is set to %s. PostgreSQL %d fits fewer locks with the same value, and has doubled its default: "+
 			"set it to %d before the upgrade, or remove it",
-			pgconf.MaxLocks, params[pgconf.MaxLocks], f.To, 2*spec.Atoi(params[pgconf.MaxLocks]))
+			pgconf.MaxLocks, params[pgconf.MaxLocks], f.To, 2*pgmgr.Atoi(params[pgconf.MaxLocks]))
 	}
 }
 
 // checkOutsiders checks what other systems rely on: slots and subscriptions.
-func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f *events.Findings) error {
+func (m *Upgrader) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f *events.Findings) error {
 	var logical, subscriptions []string
 	for sql, into := range map[string]*[]string{
 		"SELECT slot_name FROM pg_catalog.pg_replication_slots WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1":  &logical,
@@ -272,17 +270,17 @@ func (m *Manager) checkOutsiders(ctx context.Context, o events.UpgradeOptions, f
 }
 
 // askPgUpgrade has pg_upgrade check the running server, which it reaches through its socket alone.
-func (m *Manager) askPgUpgrade(ctx context.Context, next *instance.Instance, o events.UpgradeOptions) error {
+func (m *Upgrader) askPgUpgrade(ctx context.Context, next *pgmgr.Manager, o events.UpgradeOptions) error {
 	cfg := m.Config()
-	at := spec.ListensAt(cfg.DataDir)
+	at := pgmgr.ListensAt(cfg.DataDir)
 	login, err := m.ToolLogin(ctx, "pg_upgrade", events.Upstream{Host: "*", Port: at.Port}, cfg.Superuser)
 	if err != nil {
 		return err
 	}
 	defer login.Forget()
 	args := []string{"--check", "--old-port=" + strconv.Itoa(at.Port), "--new-port=" + strconv.Itoa(at.Port%65535+1)}
-	err = m.pgUpgrade(ctx, next, o, instance.Tool{Args: args, Env: login.Env})
-	if err != nil && (at.SocketDir == "" || strings.Contains(err.Error(), spec.HBAConf)) {
+	err = m.pgUpgrade(ctx, next, o, pgmgr.Tool{Args: args, Env: login.Env})
+	if err != nil && (at.SocketDir == "" || strings.Contains(err.Error(), pgmgr.HBAConf)) {
 		return fmt.Errorf("%w: the check needs a Unix socket, and a `local` line in pg_hba that lets %s into all databases",
 			err, cfg.Superuser.Username)
 	}
@@ -294,9 +292,9 @@ const unknownOption = "unrecognized parameter"
 
 // trySchema loads the schema into the draft. pg_upgrade does that only once the cluster is down, so its check passes a
 // view on a column that the new catalog lacks. This dump differs slightly from pg_upgrade's: see failsForCertain.
-func (m *Manager) trySchema(ctx context.Context, next *instance.Instance) error {
+func (m *Upgrader) trySchema(ctx context.Context, next *pgmgr.Manager) error {
 	cfg := m.Config()
-	here, dump := session.Local(cfg, session.AppOperation), filepath.Join(next.Config().RunDir, "schema.sql")
+	here, dump := pgmgr.LocalTarget(cfg, pgmgr.AppOperation), filepath.Join(next.Config().RunDir, "schema.sql")
 	login, err := m.ToolLogin(ctx, "pg_upgrade", events.Upstream{Host: here.Host, Port: here.Port}, cfg.Superuser)
 	if err != nil {
 		return err
@@ -307,7 +305,7 @@ func (m *Manager) trySchema(ctx context.Context, next *instance.Instance) error 
 	server := fmt.Sprintf("-c config_file='%s' -c listen_addresses= -p %s -k '%s' -c unix_socket_permissions=0700 -F",
 		draftConf(next.Config()), port, cfg.RunDir)
 	var said strings.Builder
-	for _, t := range []instance.Tool{
+	for _, t := range []pgmgr.Tool{
 		{Name: "pg_dumpall", Env: login.Env, Args: []string{
 			"--schema-only", "--no-tablespaces", "--no-subscriptions", "--no-role-passwords",
 			"--lock-wait-timeout=10000", "-w", "-d", login.Conninfo, "-f", dump,
@@ -319,7 +317,7 @@ func (m *Manager) trySchema(ctx context.Context, next *instance.Instance) error 
 		}},
 		{Name: "pg_ctl", Args: []string{"stop", "-D", next.Config().DataDir}},
 	} {
-		if _, err := next.Run(ctx, t); err != nil {
+		if _, err := next.RunTool(ctx, t); err != nil {
 			return err
 		}
 	}
@@ -350,22 +348,22 @@ func debianCluster(data string) string {
 }
 
 // checkReuse warns if this standby is going to be copied, which takes hours where reusing its files takes seconds.
-func (m *Manager) checkReuse(ctx context.Context, f *events.Findings) {
+func (m *Upgrader) checkReuse(ctx context.Context, f *events.Findings) {
 	cfg := m.Config()
 	if delay, err := m.AskIn(ctx, cfg.AgentDatabase(), "SHOW recovery_min_apply_delay"); err == nil && len(delay) == 1 && delay[0] != "0" {
 		f.Note("A FULL COPY IS NEEDED for a delayed replica: it won't have replayed everything at the stop, so it can't reuse its files")
 	}
 	conninfo, err := cfg.WrittenSetting("primary_conninfo")
-	up := spec.UpstreamOf(conninfo)
+	up := pgmgr.UpstreamOf(conninfo)
 	if err != nil || up == nil {
 		return // it has no upstream to ask
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
 	who := cfg.RewindCredentials()
-	conn, err := session.UpstreamSession(cfg, *up, who, false).Connect(ctx)
+	conn, err := pgmgr.UpstreamSession(cfg, *up, who, false).Connect(ctx)
 	if err == nil {
-		defer session.HangUp(conn)
+		defer pgmgr.HangUp(conn)
 		_, err = io.ReadAll(openRemote(ctx, conn, "PG_VERSION", cfg.StallLimit()))
 	}
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 )
 
 // trialTimes are how long the steps of a check took. An upgrade repeats each in a heavier form, so they carry the speed
@@ -33,8 +33,8 @@ const objectsSQL = `SELECT count(*) FILTER (WHERE oid >= 16384) || ' ' || count(
 	(SELECT count(*) FROM pg_catalog.pg_largeobject_metadata) FROM pg_catalog.pg_class`
 
 // estimate predicts the primary's outage. It writes a sample into the draft, to measure the disk.
-func (m *Manager) estimate(
-	ctx context.Context, draft spec.Config, o events.UpgradeOptions, took trialTimes, bytes int64,
+func (m *Upgrader) estimate(
+	ctx context.Context, draft pgmgr.Config, o events.UpgradeOptions, took trialTimes, bytes int64,
 ) (events.UpgradeEstimate, error) {
 	databases, err := m.AskIn(ctx, m.Config().AgentDatabase(), openDatabases)
 	if err != nil {
@@ -76,7 +76,7 @@ func (m *Manager) estimate(
 }
 
 // timeWrites returns the time for one file of that size. Like pg_upgrade, it writes all files first, and then syncs them.
-func timeWrites(ctx context.Context, draft spec.Config, n int, size int64) (_ time.Duration, err error) {
+func timeWrites(ctx context.Context, draft pgmgr.Config, n int, size int64) (_ time.Duration, err error) {
 	dir, err := os.MkdirTemp(draft.DataDir, "sample")
 	if err != nil {
 		return 0, err

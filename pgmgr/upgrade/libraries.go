@@ -11,10 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -23,8 +20,8 @@ import (
 // server of the new version.
 
 // checkDatabases asks a trial of the new version for the extensions and libraries that are in use.
-func (m *Manager) checkDatabases(ctx context.Context, next *instance.Instance, f *events.Findings) (err error) {
-	t, err := m.newTrial(ctx, next, spec.RolePrimary)
+func (m *Upgrader) checkDatabases(ctx context.Context, next *pgmgr.Manager, f *events.Findings) (err error) {
+	t, err := m.newTrial(ctx, next, pgmgr.RolePrimary)
 	defer func() { err = errors.Join(err, t.end(ctx)) }()
 	if err == nil {
 		err = t.set(map[string]string{"hba_file": draftHBA(next.Config())})
@@ -35,14 +32,14 @@ func (m *Manager) checkDatabases(ctx context.Context, next *instance.Instance, f
 	if err != nil {
 		return fmt.Errorf("PostgreSQL %d doesn't start with this member's configuration: %w", f.To, err)
 	}
-	conn, err := session.Target{
-		Host: t.member.RunDir, Port: t.port(), Database: "template1", App: session.AppOperation, Version: f.To, Superuser: true,
-		As: spec.Credentials{Username: t.member.Superuser.Username, SSLMode: "disable"},
+	conn, err := pgmgr.Target{
+		Host: t.member.RunDir, Port: t.port(), Database: "template1", App: pgmgr.AppOperation, Version: f.To, Superuser: true,
+		As: pgmgr.Credentials{Username: t.member.Superuser.Username, SSLMode: "disable"},
 	}.Connect(ctx)
 	if err != nil {
 		return fmt.Errorf("PostgreSQL %d accepts no session with this member's configuration: %w", f.To, err)
 	}
-	defer session.HangUp(conn)
+	defer pgmgr.HangUp(conn)
 	if err := t.checkIdent(ctx, conn, f); err != nil {
 		return err
 	}
@@ -62,7 +59,7 @@ func (m *Manager) checkDatabases(ctx context.Context, next *instance.Instance, f
 }
 
 // configuredLibraries returns the configured libraries that neither the trial's start nor the agent's session loads.
-func (t *trial) configuredLibraries(ctx context.Context, major int) (found []instance.Loaded, err error) {
+func (t *trial) configuredLibraries(ctx context.Context, major int) (found []pgmgr.LibraryUse, err error) {
 	names := []string{"session_preload_libraries", "local_preload_libraries"}
 	if major >= 15 {
 		names = append(names, "archive_library")
@@ -79,7 +76,7 @@ func (t *trial) configuredLibraries(ctx context.Context, major int) (found []ins
 			if name == "local_preload_libraries" && !strings.Contains(library, "/") {
 				library = "$libdir/plugins/" + library
 			}
-			found = append(found, instance.Loaded{Library: library, User: name})
+			found = append(found, pgmgr.LibraryUse{Library: library, User: name})
 		}
 	}
 	return found, nil
@@ -90,7 +87,7 @@ func (t *trial) checkIdent(ctx context.Context, conn *pgconn.PgConn, f *events.F
 	if f.To < 15 { // it has no view of that file
 		return nil
 	}
-	wrong, err := session.Column(ctx, conn, `SELECT pg_catalog.current_setting('ident_file') || ', line ' || line_number || ': ' || error
+	wrong, err := pgmgr.QueryColumn(ctx, conn, `SELECT pg_catalog.current_setting('ident_file') || ', line ' || line_number || ': ' || error
 		FROM pg_catalog.pg_ident_file_mappings WHERE error IS NOT NULL`)
 	if e := (&pgconn.PgError{}); errors.As(err, &e) && e.Code == "58P01" { // there is no such file, which is allowed
 		return nil
@@ -102,10 +99,11 @@ func (t *trial) checkIdent(ctx context.Context, conn *pgconn.PgConn, f *events.F
 }
 
 // checkExtensions compares the extensions that the new version offers with those in use, and returns the libraries of those that it lacks.
-func (m *Manager) checkExtensions(
+func (m *Upgrader) checkExtensions(
 	ctx context.Context, trial *pgconn.PgConn, databases []string, f *events.Findings,
 ) (map[string]bool, error) {
-	offered, err := session.Column(ctx, trial, "SELECT name || ' ' || coalesce(default_version, '') FROM pg_catalog.pg_available_extensions")
+	offered, err := pgmgr.QueryColumn(ctx, trial,
+		"SELECT name || ' ' || coalesce(default_version, '') FROM pg_catalog.pg_available_extensions")
 	if err != nil {
 		return nil, err
 	}
@@ -133,24 +131,24 @@ func (m *Manager) checkExtensions(
 
 // checkLibraries reports each failing library once, with PostgreSQL's error. told holds those that were already
 // reported.
-func (m *Manager) checkLibraries(
-	ctx context.Context, trial *pgconn.PgConn, databases []string, configured []instance.Loaded, told map[string]bool, f *events.Findings,
+func (m *Upgrader) checkLibraries(
+	ctx context.Context, trial *pgconn.PgConn, databases []string, configured []pgmgr.LibraryUse, told map[string]bool, f *events.Findings,
 ) error {
-	all, err := m.LibrariesIn(ctx, m.Config().AgentDatabase(), instance.ClusterLibrariesSQL, "")
+	all, err := m.LibrariesIn(ctx, m.Config().AgentDatabase(), pgmgr.ClusterLibrariesSQL, "")
 	if err != nil {
 		return err
 	}
 	all = append(all, configured...)
 	for _, database := range databases {
-		more, err := m.LibrariesIn(ctx, database, instance.FunctionsSQL, " in database "+database)
+		more, err := m.LibrariesIn(ctx, database, pgmgr.FunctionsSQL, " in database "+database)
 		if err != nil {
 			return err
 		}
 		all = append(all, more...)
 	}
-	tried := map[instance.Loaded]bool{}
+	tried := map[pgmgr.LibraryUse]bool{}
 	for _, l := range all {
-		if key := (instance.Loaded{Library: l.Library, Symbol: l.Symbol}); !told[l.Library] && !tried[key] {
+		if key := (pgmgr.LibraryUse{Library: l.Library, Symbol: l.Symbol}); !told[l.Library] && !tried[key] {
 			tried[key] = true
 			sql := "LOAD " + pgconf.QuoteLiteral(l.Library)
 			if l.Symbol != "" {
@@ -174,10 +172,10 @@ func (m *Manager) checkLibraries(
 
 // lacksPreloaded reports whether the running server lacks a library that its sessions are told to preload. An upgrade makes
 // that no worse.
-func (m *Manager) lacksPreloaded(ctx context.Context, l instance.Loaded) bool {
+func (m *Upgrader) lacksPreloaded(ctx context.Context, l pgmgr.LibraryUse) bool {
 	if !strings.Contains(l.User, "_preload_libraries") {
 		return false
 	}
 	_, err := m.AskIn(ctx, m.Config().AgentDatabase(), "LOAD "+pgconf.QuoteLiteral(l.Library))
-	return fail.SQLCode(err) == "58P01" // no such file
+	return pgmgr.SQLCode(err) == "58P01" // no such file
 }

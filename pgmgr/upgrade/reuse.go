@@ -14,11 +14,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
@@ -57,18 +54,18 @@ func (o ReuseOptions) note() string {
 
 // Reuse is one attempt to build a standby's new data from its old files.
 type Reuse struct {
-	*Manager
+	*Upgrader
 	ReuseOptions
-	Cfg, Kept, Staged spec.Config
-	gauge             *instance.Gauge
+	Cfg, Kept, Staged pgmgr.Config
+	gauge             *pgmgr.Gauge
 }
 
 // Reusing prepares the reuse of a standby's files.
-func (m *Manager) Reusing(o ReuseOptions, g *instance.Gauge) Reuse {
+func (m *Upgrader) Reusing(o ReuseOptions, g *pgmgr.Gauge) Reuse {
 	cfg := m.Config()
 	return Reuse{
-		Manager: m, ReuseOptions: o, Cfg: cfg, Kept: spec.Config{DataDir: cfg.RetainedDir(o.From)},
-		Staged: spec.Config{DataDir: cfg.Home() + o.end()}, gauge: g,
+		Upgrader: m, ReuseOptions: o, Cfg: cfg, Kept: pgmgr.Config{DataDir: cfg.RetainedDir(o.From)},
+		Staged: pgmgr.Config{DataDir: cfg.Home() + o.end()}, gauge: g,
 	}
 }
 
@@ -79,14 +76,14 @@ func (m *Manager) Reusing(o ReuseOptions, g *instance.Gauge) Reuse {
 // ErrRefused means that the files cannot be trusted or used. Nothing is left of the attempt, and the standby must be
 // reinitialized. After ErrUnavailable or a kill, call again, or call AbandonReuse before anything else fills the data
 // directory.
-func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *instance.Gauge) error {
+func (m *Upgrader) ReuseFiles(ctx context.Context, o ReuseOptions, g *pgmgr.Gauge) error {
 	const op = "reuse the old data's files"
 	r := m.Reusing(o, g)
 	if _, marked := m.Marked(); marked {
-		return fail.Refused(op, errors.Join(errors.New("a copy into the data directory has begun"), r.abandon()))
+		return pgmgr.Refused(op, errors.Join(errors.New("a copy into the data directory has begun"), r.abandon()))
 	}
 	if o.To != "" && r.Cfg.Stamp() == o.To {
-		return fail.Unavailable(op, r.finish())
+		return pgmgr.Unavailable(op, r.finish())
 	}
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return err
@@ -102,28 +99,28 @@ func (m *Manager) ReuseFiles(ctx context.Context, o ReuseOptions, g *instance.Ga
 		}
 	}
 	if err == nil {
-		return fail.Unavailable(op, r.Publish())
+		return pgmgr.Unavailable(op, r.Publish())
 	}
 	if ctx.Err() != nil {
-		return fail.Unavailable(op, context.Cause(ctx))
+		return pgmgr.Unavailable(op, context.Cause(ctx))
 	}
-	if errors.Is(err, fail.ErrUnavailable) {
-		return fail.Unavailable(op, err)
+	if errors.Is(err, pgmgr.ErrUnavailable) {
+		return pgmgr.Unavailable(op, err)
 	}
 	if left := r.abandon(); left != nil {
-		return fail.Unavailable(op, left)
+		return pgmgr.Unavailable(op, left)
 	}
-	return fail.Refused(op, err)
+	return pgmgr.Refused(op, err)
 }
 
 // AbandonReuse removes what an unfinished ReuseFiles has left, and the mirror. The old data can be started again then.
 // Data that has reached the data directory stays.
-func (m *Manager) AbandonReuse(ctx context.Context, o ReuseOptions) error {
+func (m *Upgrader) AbandonReuse(ctx context.Context, o ReuseOptions) error {
 	const op = "abandon the reuse of the old data's files"
 	if ctx.Err() != nil {
-		return fail.Unavailable(op, context.Cause(ctx))
+		return pgmgr.Unavailable(op, context.Cause(ctx))
 	}
-	return fail.Unavailable(op, m.Reusing(o, nil).abandon())
+	return pgmgr.Unavailable(op, m.Reusing(o, nil).abandon())
 }
 
 func (r Reuse) abandon() error {
@@ -150,12 +147,12 @@ func (r Reuse) unstage() error {
 			return err
 		}
 	}
-	if err := disk.RenameDurably(r.Staged.DataPath(spec.LiveControl), r.Staged.DataPath(stagedControl)); err != nil {
+	if err := disk.RenameDurably(r.Staged.DataPath(pgmgr.LiveControl), r.Staged.DataPath(stagedControl)); err != nil {
 		return err
 	}
 	// A staging directory is never started, so the shared files are unchanged.
-	if disk.Exists(r.Kept.DataPath(spec.DisabledControl)) {
-		if err := disk.RenameDurably(r.Kept.DataPath(spec.DisabledControl), r.Kept.DataPath(spec.LiveControl)); err != nil {
+	if disk.Exists(r.Kept.DataPath(pgmgr.DisabledControl)) {
+		if err := disk.RenameDurably(r.Kept.DataPath(pgmgr.DisabledControl), r.Kept.DataPath(pgmgr.LiveControl)); err != nil {
 			return err
 		}
 	}
@@ -169,11 +166,11 @@ func (r Reuse) unstage() error {
 // reinitialized.
 func (r Reuse) Stage(ctx context.Context) error {
 	r.gauge.SetStep("comparing the old data with the primary's")
-	conn, err := session.UpstreamSession(r.Cfg, r.Source, r.Cfg.RewindCredentials(), false).Connect(ctx)
+	conn, err := pgmgr.UpstreamSession(r.Cfg, r.Source, r.Cfg.RewindCredentials(), false).Connect(ctx)
 	if err != nil {
 		return fromSource("connect to "+string(r.Source.Name)+" as the rewind user", err)
 	}
-	defer session.HangUp(conn)
+	defer pgmgr.HangUp(conn)
 	s, err := readManifest(openRemote(ctx, conn, SeedManifest, r.Cfg.StallLimit()))
 	if err != nil {
 		return err
@@ -263,8 +260,8 @@ func (r Reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 			total += e.Used
 		}
 	}
-	r.gauge.Follow(func() instance.Headway {
-		return instance.Headway{Step: "fetching the new catalogs", Bytes: done.Load(), Of: total}
+	r.gauge.Follow(func() pgmgr.Headway {
+		return pgmgr.Headway{Step: "fetching the new catalogs", Bytes: done.Load(), Of: total}
 	})
 	for _, e := range s.Entries {
 		err := context.Cause(ctx)
@@ -272,7 +269,7 @@ func (r Reuse) fetch(ctx context.Context, s manifest, pack io.Reader) error {
 		case err != nil:
 		case e.Mode.IsDir():
 			err = r.makeDir(e, s.Major)
-		case e.packed() && e.Path == spec.LiveControl:
+		case e.packed() && e.Path == pgmgr.LiveControl:
 			err = unpack(pack, e, r.Staged.DataPath(stagedControl))
 		case e.packed():
 			err = unpack(pack, e, r.Staged.DataPath(e.Path))
@@ -291,7 +288,7 @@ func (r Reuse) keepOwnFiles() error {
 	if err := carryFiles(r.Kept, r.Staged); err != nil {
 		return fmt.Errorf("copy the configuration: %w", err)
 	}
-	return disk.WritePrivate(r.Staged.DataPath(spec.StampName), []byte(r.To))
+	return disk.WritePrivate(r.Staged.DataPath(pgmgr.StampName), []byte(r.To))
 }
 
 // makeDir creates a directory. It puts pg_wal and the tablespaces where this member had them.
@@ -301,7 +298,7 @@ func (r Reuse) makeDir(e SeedEntry, major int) error {
 	if e.Path != "pg_wal" && e.Old == "" || notLink != nil {
 		return errors.Join(os.Mkdir(path, 0o700), os.Chmod(path, e.Mode.Perm()))
 	}
-	place, moved := strings.CutSuffix(disk.RealPath(old), spec.RetainedSuffix(r.From))
+	place, moved := strings.CutSuffix(disk.RealPath(old), pgmgr.RetainedSuffix(r.From))
 	if !moved {
 		return fmt.Errorf("%s points to %s, which may not be this member's", old, place)
 	}
@@ -342,16 +339,16 @@ func (r Reuse) makeStandby(ctx context.Context, major int) (pgdata.Control, erro
 	command := fmt.Sprintf("%s \"-D\" \"%s\"\n", r.Cfg.BinaryPath("postgres"), r.Cfg.DataDir)
 	return want, errors.Join(
 		os.WriteFile(r.Staged.DataPath(stagedControl), content, 0o600),
-		os.WriteFile(r.Staged.DataPath(spec.StandbySignal), nil, 0o600),
-		os.WriteFile(r.Staged.DataPath(instance.PostmasterOpts), []byte(command), 0o600))
+		os.WriteFile(r.Staged.DataPath(pgmgr.StandbySignal), nil, 0o600),
+		os.WriteFile(r.Staged.DataPath(pgmgr.PostmasterOpts), []byte(command), 0o600))
 }
 
 // link gives the relation files their new names.
 func (r Reuse) link(ctx context.Context, s manifest) error {
 	from := r.Kept
 	if r.KeepOld {
-		from = spec.Config{DataDir: MirrorDir(r.Cfg, r.To)}
-		if err := mirrorFiles(ctx, r.Kept, spec.RetainedSuffix(r.From), from, r.To, r.gauge); err != nil {
+		from = pgmgr.Config{DataDir: MirrorDir(r.Cfg, r.To)}
+		if err := mirrorFiles(ctx, r.Kept, pgmgr.RetainedSuffix(r.From), from, r.To, r.gauge); err != nil {
 			return err
 		}
 	}
@@ -375,7 +372,7 @@ func (r Reuse) Publish() error {
 		return err
 	}
 	if !r.KeepOld && disk.Exists(r.Kept.DataDir) {
-		if err := disk.RenameDurably(r.Kept.DataPath(spec.LiveControl), r.Kept.DataPath(spec.DisabledControl)); err != nil {
+		if err := disk.RenameDurably(r.Kept.DataPath(pgmgr.LiveControl), r.Kept.DataPath(pgmgr.DisabledControl)); err != nil {
 			return err
 		}
 	}
@@ -388,7 +385,7 @@ func (r Reuse) Publish() error {
 		}
 		_ = os.Remove(place + r.end()) // an empty directory does no harm
 	}
-	if err := disk.RenameDurably(r.Staged.DataPath(stagedControl), r.Staged.DataPath(spec.LiveControl)); err != nil {
+	if err := disk.RenameDurably(r.Staged.DataPath(stagedControl), r.Staged.DataPath(pgmgr.LiveControl)); err != nil {
 		return err
 	}
 	r.ForgetControl()
@@ -402,7 +399,7 @@ func (r Reuse) Publish() error {
 // finish cleans up after the last rename.
 func (r Reuse) finish() error {
 	return errors.Join(atomicfile.SyncDir(filepath.Dir(r.Cfg.Home())),
-		os.RemoveAll(r.Cfg.DataPath(stagedNote)), os.RemoveAll(instance.WALLinkPath(r.Cfg)))
+		os.RemoveAll(r.Cfg.DataPath(stagedNote)), os.RemoveAll(pgmgr.WALLinkPath(r.Cfg)))
 }
 
 // moveTo moves the files of staged data to another directory, and then updates the link.

@@ -12,25 +12,24 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
 
 // describeControl runs pg_controldata on a control file that is in no data directory.
-func (m *Manager) describeControl(ctx context.Context, content []byte) (pgdata.Control, error) {
+func (m *Upgrader) describeControl(ctx context.Context, content []byte) (pgdata.Control, error) {
 	cfg := m.Config()
 	cfg.DataDir = filepath.Join(cfg.RunDir, "pg_control.tmp")
 	if err := os.MkdirAll(cfg.DataPath("global"), 0o700); err != nil {
 		return pgdata.Control{}, err
 	}
 	defer func() { _ = os.RemoveAll(cfg.DataDir) }() // otherwise the next call removes it
-	if err := os.WriteFile(cfg.DataPath(spec.LiveControl), content, 0o600); err != nil {
+	if err := os.WriteFile(cfg.DataPath(pgmgr.LiveControl), content, 0o600); err != nil {
 		return pgdata.Control{}, err
 	}
-	return instance.Offline(cfg, m.Log).ReadControl(ctx)
+	return pgmgr.Offline(cfg, m.Log).ReadControl(ctx)
 }
 
 // OldState is what a standby's old data has to match.
@@ -46,9 +45,9 @@ type OldState struct {
 }
 
 // DescribeOld reads the old data's disabled control file and the end of its WAL.
-func (m *Manager) DescribeOld(ctx context.Context, files []SeedEntry) (OldState, error) {
+func (m *Upgrader) DescribeOld(ctx context.Context, files []SeedEntry) (OldState, error) {
 	cfg := m.Config()
-	file, err := pgdata.ReadControlFile(cfg.DataPath(spec.DisabledControl), cfg.DataVersion())
+	file, err := pgdata.ReadControlFile(cfg.DataPath(pgmgr.DisabledControl), cfg.DataVersion())
 	if err != nil {
 		return OldState{}, err
 	}
@@ -83,7 +82,7 @@ var (
 
 // lastChange finds the last record in the range that changes more than hint bits of a linked file. It returns 0 if
 // there is none.
-func (m *Manager) lastChange(
+func (m *Upgrader) lastChange(
 	ctx context.Context, control pgdata.Control, from, to events.LSN, files []SeedEntry,
 ) (last events.LSN, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second) // the cluster is down meanwhile
@@ -93,7 +92,7 @@ func (m *Manager) lastChange(
 		"--path=" + m.Config().DataPath("pg_wal"), "--start=" + from.String(), "--end=" + to.String(),
 		control.WALFile(control.CheckpointTL, from), control.WALFile(control.CheckpointTL, to-1),
 	}
-	if _, err := m.Run(ctx, instance.Tool{Name: "pg_waldump", Args: args, Stdout: &dump, Stderr: &complaint}); err != nil {
+	if _, err := m.RunTool(ctx, pgmgr.Tool{Name: "pg_waldump", Args: args, Stdout: &dump, Stderr: &complaint}); err != nil {
 		return 0, fmt.Errorf("%w%s", err, pgproc.Complaint(complaint.String()))
 	}
 	changed := map[string]events.LSN{} // by database and file number
@@ -119,11 +118,11 @@ func (m *Manager) lastChange(
 }
 
 // check says why a standby's old data may differ from what the primary has upgraded.
-func (old OldState) check(kept spec.Config) error {
-	if err := instance.NoServerIn(kept.DataDir); err != nil {
+func (old OldState) check(kept pgmgr.Config) error {
+	if err := pgmgr.NoServerIn(kept.DataDir); err != nil {
 		return err
 	}
-	f, err := pgdata.ReadControlFile(kept.DataPath(spec.LiveControl), kept.DataVersion())
+	f, err := pgdata.ReadControlFile(kept.DataPath(pgmgr.LiveControl), kept.DataVersion())
 	if err != nil {
 		return fmt.Errorf("the old data is missing or was used already: %w", err)
 	}
@@ -132,7 +131,7 @@ func (old OldState) check(kept spec.Config) error {
 	switch {
 	case f.System() != old.System:
 		return fmt.Errorf("the old data's system identifier is %s, and the primary's was %s", f.System(), old.System)
-	case disk.Exists(kept.DataPath(instance.MarkerName)), disk.Exists(kept.DataPath(spec.BackupLabel)):
+	case disk.Exists(kept.DataPath(pgmgr.MarkerName)), disk.Exists(kept.DataPath(pgmgr.BackupLabel)):
 		return errors.New("the old data is an unfinished copy")
 	case !f.ShutDownInRecovery():
 		return errors.New("the old data was not shut down cleanly as a standby")

@@ -19,10 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/slots"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
@@ -33,12 +30,12 @@ const fetchStep = 4 << 20
 // fromSource classifies an error of the primary. A denied login or a missing file is ErrRefused, because retrying does
 // not help.
 func fromSource(op string, err error) error {
-	if slices.Contains([]string{fail.CodeInvalidPassword, fail.CodeInvalidAuth, fail.CodeNoSuchDatabase, fail.CodeNotAllowed,
-		fail.CodeUndefinedFile},
-		fail.SQLCode(err)) || errors.Is(err, fail.ErrBroken) {
-		return fail.Refused(op, err)
+	if slices.Contains([]string{pgmgr.CodeInvalidPassword, pgmgr.CodeInvalidAuth, pgmgr.CodeNoSuchDatabase, pgmgr.CodeNotAllowed,
+		pgmgr.CodeUndefinedFile},
+		pgmgr.SQLCode(err)) || errors.Is(err, pgmgr.ErrBroken) {
+		return pgmgr.Refused(op, err)
 	}
-	return fail.Unavailable(op, err)
+	return pgmgr.Unavailable(op, err)
 }
 
 // readerFunc makes an io.Reader of a function.
@@ -111,37 +108,37 @@ func unpack(pack io.Reader, e SeedEntry, to string) error {
 }
 
 // reserveWAL creates the member's slot on the primary ahead of its agent, so that no checkpoint removes WAL meanwhile.
-func (m *Manager) reserveWAL(ctx context.Context, up events.Upstream) {
+func (m *Upgrader) reserveWAL(ctx context.Context, up events.Upstream) {
 	cfg := m.Config()
 	if !cfg.UseSlots || up.NoSlot {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, slots.AskSlotTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pgmgr.AskSlotTimeout)
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
+	conn, err := pgmgr.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
 	if err == nil {
-		defer session.HangUp(conn)
-		_, err = session.ReplicationCommand(ctx, conn,
+		defer pgmgr.HangUp(conn)
+		_, err = pgmgr.ReplicationCommand(ctx, conn,
 			"CREATE_REPLICATION_SLOT "+pgconf.QuoteIdent(events.SlotName(events.NodeName(cfg.Name)))+" PHYSICAL RESERVE_WAL")
 	}
-	if err != nil && fail.SQLCode(err) != fail.CodeDuplicateObject {
+	if err != nil && pgmgr.SQLCode(err) != pgmgr.CodeDuplicateObject {
 		m.Log.Warn("cannot create this member's replication slot; the primary may remove WAL that it needs", "err", err)
 	}
 }
 
 // canStream checks that the primary's WAL continues the new data, and is still available from the new data's checkpoint
 // on.
-func (m *Manager) canStream(ctx context.Context, up events.Upstream, next spec.Config, control pgdata.Control) error {
+func (m *Upgrader) canStream(ctx context.Context, up events.Upstream, next pgmgr.Config, control pgdata.Control) error {
 	const op = "ask the primary for its WAL"
 	cfg, at := m.Config(), control.CheckpointLSN
 	ctx, cancel := context.WithTimeout(ctx, cfg.StallLimit())
 	defer cancel()
-	conn, err := session.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
+	conn, err := pgmgr.UpstreamSession(cfg, up, cfg.Replication, true).Connect(ctx)
 	if err != nil {
 		return fromSource(op, err)
 	}
-	defer session.HangUp(conn)
-	id, err := session.IdentifySystem(ctx, conn)
+	defer pgmgr.HangUp(conn)
+	id, err := pgmgr.IdentifySystem(ctx, conn)
 	if err != nil {
 		return fromSource(op, err)
 	}
@@ -154,7 +151,7 @@ func (m *Manager) canStream(ctx context.Context, up events.Upstream, next spec.C
 		ours, int64(at)%int64(control.WALSegmentSize)); err != nil {
 		return err
 	}
-	theirs, there, err := session.StreamWAL(ctx, conn, at, len(ours), control.CheckpointTL)
+	theirs, there, err := pgmgr.StreamWAL(ctx, conn, at, len(ours), control.CheckpointTL)
 	switch {
 	case err != nil:
 		return fromSource(op, err)
@@ -165,5 +162,5 @@ func (m *Manager) canStream(ctx context.Context, up events.Upstream, next spec.C
 	case m.WALRemoved(ctx, up, at, control.CheckpointTL):
 		return fmt.Errorf("%s has removed the WAL that it wrote after the upgrade", up.Name)
 	}
-	return fail.Unavailable(op, errors.New("it doesn't answer"))
+	return pgmgr.Unavailable(op, errors.New("it doesn't answer"))
 }

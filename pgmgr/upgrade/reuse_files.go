@@ -16,9 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
 
@@ -36,13 +35,13 @@ func parseRelationFile(path string) (relationFile, bool) {
 	if parts == nil {
 		return relationFile{}, false
 	}
-	return relationFile{relation: parts[1], fork: parts[2], segment: spec.Atoi(parts[3])}, true
+	return relationFile{relation: parts[1], fork: parts[2], segment: pgmgr.Atoi(parts[3])}, true
 }
 
 // WalkData calls visit with the relative path of each directory and file below dir, a directory before its content. It
 // follows no links except pg_wal and the tablespaces, in which it visits only this version's directory. visit may
 // return fs.SkipDir. Entries that disappear meanwhile are skipped.
-func WalkData(ctx context.Context, c spec.Config, dir string, visit func(path string, info fs.FileInfo) error) error {
+func WalkData(ctx context.Context, c pgmgr.Config, dir string, visit func(path string, info fs.FileInfo) error) error {
 	entries, err := os.ReadDir(c.DataPath(dir))
 	if err != nil {
 		return err
@@ -76,7 +75,7 @@ func WalkData(ctx context.Context, c spec.Config, dir string, visit func(path st
 }
 
 // walkRelations calls visit for each file of a table or an index, except the shared catalogs.
-func walkRelations(ctx context.Context, c spec.Config, visit func(path string, info fs.FileInfo)) error {
+func walkRelations(ctx context.Context, c pgmgr.Config, visit func(path string, info fs.FileInfo)) error {
 	files := func(path string, info fs.FileInfo) error {
 		if _, ok := parseRelationFile(path); ok && !info.IsDir() {
 			visit(path, info)
@@ -132,10 +131,10 @@ func usedLength(path string, size int64) (int64, error) {
 
 // syncVolumes makes everything durable that was written to the data directory and its external directories. It syncs
 // whole file systems, because one call per file could take minutes.
-func syncVolumes(c spec.Config) error {
-	places := map[uint64]string{instance.DeviceOf(c.DataDir): c.DataDir}
+func syncVolumes(c pgmgr.Config) error {
+	places := map[uint64]string{pgmgr.DeviceOf(c.DataDir): c.DataDir}
 	for _, o := range retained.ExternalDirs(c) {
-		places[instance.DeviceOf(o.Place)] = o.Place
+		places[pgmgr.DeviceOf(o.Place)] = o.Place
 	}
 	for _, place := range places {
 		dir, err := os.Open(place)
@@ -164,7 +163,7 @@ func LinkAside(place, link string) error {
 // removeAside removes a directory whose name has the suffix end. It first removes the directories with that suffix that
 // it links to.
 func removeAside(dir, end string) error {
-	places := instance.TablespacesOf(dir)
+	places := pgmgr.TablespacesOf(dir)
 	if wal, err := os.Readlink(filepath.Join(dir, "pg_wal")); err == nil {
 		places = append(places, wal)
 	}

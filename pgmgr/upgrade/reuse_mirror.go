@@ -22,10 +22,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
 
@@ -47,7 +45,7 @@ const (
 func mirrorEnd(generation string) string { return ".mirror-" + generation }
 
 // MirrorDir returns the directory of the mirror for a generation.
-func MirrorDir(c spec.Config, generation string) string { return c.Home() + mirrorEnd(generation) }
+func MirrorDir(c pgmgr.Config, generation string) string { return c.Home() + mirrorEnd(generation) }
 
 // fileState changes with a file's content. Times are in nanoseconds.
 type fileState struct {
@@ -87,12 +85,12 @@ func ReadMirrorClock() MirrorClock {
 }
 
 func (now MirrorClock) continues(then MirrorClock) bool {
-	return now.Boot != "" && now.Boot == then.Boot && now.Booted > then.Booted-int64(instance.Settled)
+	return now.Boot != "" && now.Boot == then.Boot && now.Booted > then.Booted-int64(pgmgr.FileSettled)
 }
 
 // mirroring is one pass over the files.
 type mirroring struct {
-	from, to spec.Config
+	from, to pgmgr.Config
 	runs     bool
 	done     atomic.Int64
 
@@ -103,28 +101,28 @@ type mirroring struct {
 // MirrorRelations creates or updates the mirror for the upgrade to that generation. While the server runs, it skips
 // files that are being written. A call after the stop completes the mirror. ErrRefused means that the disk is too full,
 // and the mirror was removed.
-func (m *Manager) MirrorRelations(ctx context.Context, generation string, g *instance.Gauge) error {
+func (m *Upgrader) MirrorRelations(ctx context.Context, generation string, g *pgmgr.Gauge) error {
 	const op = "copy the tables' files for the upgrade"
 	cfg := m.Config()
 	if cfg.DataVersion() == 0 || cfg.Stamp() == generation {
-		return fail.Refused(op, fmt.Errorf("%s doesn't hold the old data", cfg.DataDir))
+		return pgmgr.Refused(op, fmt.Errorf("%s doesn't hold the old data", cfg.DataDir))
 	}
-	err := mirrorFiles(ctx, spec.Config{DataDir: cfg.Home()}, "", spec.Config{DataDir: MirrorDir(cfg, generation)}, generation, g)
+	err := mirrorFiles(ctx, pgmgr.Config{DataDir: cfg.Home()}, "", pgmgr.Config{DataDir: MirrorDir(cfg, generation)}, generation, g)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
-		return fail.Refused(op, errors.Join(err, m.DropMirror(generation)))
+		return pgmgr.Refused(op, errors.Join(err, m.DropMirror(generation)))
 	}
-	return fail.Unavailable(op, err)
+	return pgmgr.Unavailable(op, err)
 }
 
 // DropMirror removes the mirror for the upgrade to that generation, if there is one.
-func (m *Manager) DropMirror(generation string) error {
-	return fail.Unavailable("remove the copy of the tables' files",
+func (m *Upgrader) DropMirror(generation string) error {
+	return pgmgr.Unavailable("remove the copy of the tables' files",
 		removeAside(MirrorDir(m.Config(), generation), mirrorEnd(generation)))
 }
 
 // mirrorFiles makes one pass. suffix is that of from's external directories.
-func mirrorFiles(ctx context.Context, from spec.Config, suffix string, to spec.Config, generation string, g *instance.Gauge) (err error) {
-	p := &mirroring{from: from, to: to, runs: instance.NoServerIn(from.DataDir) != nil}
+func mirrorFiles(ctx context.Context, from pgmgr.Config, suffix string, to pgmgr.Config, generation string, g *pgmgr.Gauge) (err error) {
+	p := &mirroring{from: from, to: to, runs: pgmgr.NoServerIn(from.DataDir) != nil}
 	if err := errors.Join(os.MkdirAll(to.DataPath("base"), 0o700), os.MkdirAll(to.DataPath("pg_tblspc"), 0o700)); err != nil {
 		return err
 	}
@@ -145,8 +143,8 @@ func mirrorFiles(ctx context.Context, from spec.Config, suffix string, to spec.C
 		return err
 	}
 	defer func() { err = errors.Join(err, p.index.Close()) }()
-	g.Follow(func() instance.Headway {
-		return instance.Headway{Step: "copying the tables' files", Bytes: p.done.Load(), Of: total}
+	g.Follow(func() pgmgr.Headway {
+		return pgmgr.Headway{Step: "copying the tables' files", Bytes: p.done.Load(), Of: total}
 	})
 	fresh, wait, err := p.round(ctx, stale, false)
 	if err == nil && len(fresh) > 0 {
@@ -188,7 +186,7 @@ func (p *mirroring) compare(ctx context.Context) (stale []string, size int64, er
 	if err != nil {
 		return nil, 0, err
 	}
-	for _, root := range append(instance.TablespacesOf(p.to.DataDir), p.to.DataDir) {
+	for _, root := range append(pgmgr.TablespacesOf(p.to.DataDir), p.to.DataDir) {
 		err = errors.Join(err, p.prune(root, good))
 	}
 	return stale, size, err
@@ -257,7 +255,7 @@ func (p *mirroring) round(ctx context.Context, paths []string, all bool) (fresh 
 }
 
 func (p *mirroring) margin(s fileState) time.Duration {
-	margin := instance.Settled
+	margin := pgmgr.FileSettled
 	if s.Changed%int64(time.Second) == 0 {
 		margin = coarseTick
 	}
@@ -271,7 +269,7 @@ func (p *mirroring) margin(s fileState) time.Duration {
 // has its own clock.
 func (p *mirroring) fileTime() (int64, error) {
 	var times []int64
-	for _, place := range append(instance.TablespacesOf(p.to.DataDir), p.to.DataDir) {
+	for _, place := range append(pgmgr.TablespacesOf(p.to.DataDir), p.to.DataDir) {
 		probe, err := os.CreateTemp(place, "clock")
 		if err != nil {
 			return 0, err

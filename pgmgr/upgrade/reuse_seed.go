@@ -18,10 +18,8 @@ import (
 	"syscall"
 
 	"github.com/pgregent/regent/internal/base/atomicfile"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
 
@@ -64,20 +62,20 @@ func (e SeedEntry) linked() bool { return !e.Mode.IsDir() && e.Old != "" }
 // WriteSeed records what ReuseFiles on the standbys and UndoLinks need. It is called on the primary after Upgrade with
 // links, while the old data is in the data directory and the new data is in its retained directory. A second call
 // starts over. An error leaves the new data intact, but the standbys must then be reinitialized.
-func (m *Manager) WriteSeed(ctx context.Context, generation string, g *instance.Gauge) error {
+func (m *Upgrader) WriteSeed(ctx context.Context, generation string, g *pgmgr.Gauge) error {
 	const op = "prepare the upgrade of the standbys"
 	cfg := m.Config()
-	next := spec.Config{DataDir: cfg.RetainedDir(generation)}
-	if !disk.Exists(cfg.DataPath(spec.DisabledControl)) || disk.Exists(cfg.DataPath(spec.LiveControl)) || next.Stamp() != generation {
-		return fail.Refused(op, errors.New("there is no unused upgrade with links"))
+	next := pgmgr.Config{DataDir: cfg.RetainedDir(generation)}
+	if !disk.Exists(cfg.DataPath(pgmgr.DisabledControl)) || disk.Exists(cfg.DataPath(pgmgr.LiveControl)) || next.Stamp() != generation {
+		return pgmgr.Refused(op, errors.New("there is no unused upgrade with links"))
 	}
 	g.SetStep("recording the new catalogs for the standbys")
-	control, err := os.ReadFile(next.DataPath(spec.LiveControl))
+	control, err := os.ReadFile(next.DataPath(pgmgr.LiveControl))
 	if err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
 	if first, err := os.ReadFile(next.DataPath(SeedControl)); err == nil && !bytes.Equal(first, control) {
-		return fail.Refused(op, errors.New("the new data has been started"))
+		return pgmgr.Refused(op, errors.New("the new data has been started"))
 	}
 	err = errors.Join(os.RemoveAll(next.DataPath(SeedManifest)),
 		os.MkdirAll(next.DataPath(SeedDir), 0o700), atomicfile.SyncDir(next.DataDir))
@@ -90,10 +88,10 @@ func (m *Manager) WriteSeed(ctx context.Context, generation string, g *instance.
 	if err != nil { // the server may need the space
 		err = errors.Join(err, os.RemoveAll(next.DataPath(SeedManifest)), os.RemoveAll(next.DataPath(SeedPack)))
 	}
-	return fail.OrUnavailable(op, err)
+	return pgmgr.OrUnavailable(op, err)
 }
 
-func (m *Manager) writeSeed(ctx context.Context, next spec.Config, generation string) (err error) {
+func (m *Upgrader) writeSeed(ctx context.Context, next pgmgr.Config, generation string) (err error) {
 	s := manifest{Format: seedFormat, Generation: generation, Major: next.DataVersion()}
 	if s.Entries, err = listSeed(ctx, m.Config(), next); err != nil {
 		return err
@@ -132,7 +130,7 @@ func inodeOf(info fs.FileInfo) inode {
 }
 
 // listSeed lists the new data. Files and tablespaces are matched by inode, since their numbers change before PostgreSQL 15.
-func listSeed(ctx context.Context, old, next spec.Config) (entries []SeedEntry, err error) {
+func listSeed(ctx context.Context, old, next pgmgr.Config) (entries []SeedEntry, err error) {
 	before := map[inode]string{}
 	if err := walkRelations(ctx, old, func(path string, info fs.FileInfo) { before[inodeOf(info)] = path }); err != nil {
 		return nil, err
@@ -170,7 +168,7 @@ func listSeed(ctx context.Context, old, next spec.Config) (entries []SeedEntry, 
 }
 
 // writePack joins the files that aren't linked, and fills in their checksums.
-func writePack(ctx context.Context, c spec.Config, entries []SeedEntry) (err error) {
+func writePack(ctx context.Context, c pgmgr.Config, entries []SeedEntry) (err error) {
 	pack, err := os.OpenFile(c.DataPath(SeedPack), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
@@ -199,9 +197,9 @@ func writePack(ctx context.Context, c spec.Config, entries []SeedEntry) (err err
 }
 
 // DropSeed removes the seed from the data directory, if there is one. A standby that hasn't read it yet is refused then.
-func (m *Manager) DropSeed() error {
+func (m *Upgrader) DropSeed() error {
 	cfg := m.Config()
-	return fail.Unavailable("remove the files for the standbys' upgrade",
+	return pgmgr.Unavailable("remove the files for the standbys' upgrade",
 		errors.Join(os.RemoveAll(cfg.DataPath(SeedManifest)), os.RemoveAll(cfg.DataPath(SeedDir))))
 }
 
@@ -212,47 +210,47 @@ func (m *Manager) DropSeed() error {
 // Each generation may be in the data directory or in its retained directory. Shelve and Unshelve then bring the old one
 // back. UndoLinks also reports true if it was done before. It reports false, and changes nothing, if the proof from
 // WriteSeed is missing.
-func (m *Manager) UndoLinks(ctx context.Context, from, to string) (undone bool, err error) {
+func (m *Upgrader) UndoLinks(ctx context.Context, from, to string) (undone bool, err error) {
 	const op = "undo the upgrade's links"
 	cfg := m.Config()
 	if err := m.MustBeDown(ctx, op); err != nil {
 		return false, err
 	}
 	old, next := wherever(cfg, from), wherever(cfg, to)
-	if err := instance.NoServerIn(next.DataDir); err != nil {
-		return false, fail.Refused(op, err)
+	if err := pgmgr.NoServerIn(next.DataDir); err != nil {
+		return false, pgmgr.Refused(op, err)
 	}
-	if _, err := os.Stat(old.DataPath(spec.DisabledControl)); errors.Is(err, fs.ErrNotExist) {
-		_, err := os.Stat(old.DataPath(spec.LiveControl))
-		if err != nil || disk.Exists(next.DataPath(spec.LiveControl)) {
+	if _, err := os.Stat(old.DataPath(pgmgr.DisabledControl)); errors.Is(err, fs.ErrNotExist) {
+		_, err := os.Stat(old.DataPath(pgmgr.LiveControl))
+		if err != nil || disk.Exists(next.DataPath(pgmgr.LiveControl)) {
 			return false, nil
 		}
-		return true, fail.Unavailable(op, atomicfile.SyncDir(old.DataPath("global")))
+		return true, pgmgr.Unavailable(op, atomicfile.SyncDir(old.DataPath("global")))
 	}
 	first, err := os.ReadFile(next.DataPath(SeedControl))
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	now, unread := os.ReadFile(next.DataPath(spec.LiveControl))
+	now, unread := os.ReadFile(next.DataPath(pgmgr.LiveControl))
 	if errors.Is(unread, fs.ErrNotExist) {
-		now, unread = os.ReadFile(next.DataPath(spec.DisabledControl))
+		now, unread = os.ReadFile(next.DataPath(pgmgr.DisabledControl))
 	}
 	if err = errors.Join(err, unread); err != nil || !bytes.Equal(first, now) {
-		return false, fail.Unavailable(op, err)
+		return false, pgmgr.Unavailable(op, err)
 	}
 	m.ForgetControl()
-	if err = disk.RenameDurably(next.DataPath(spec.LiveControl), next.DataPath(spec.DisabledControl)); err == nil {
-		err = disk.RenameDurably(old.DataPath(spec.DisabledControl), old.DataPath(spec.LiveControl))
+	if err = disk.RenameDurably(next.DataPath(pgmgr.LiveControl), next.DataPath(pgmgr.DisabledControl)); err == nil {
+		err = disk.RenameDurably(old.DataPath(pgmgr.DisabledControl), old.DataPath(pgmgr.LiveControl))
 	}
-	return err == nil, fail.Unavailable(op, err)
+	return err == nil, pgmgr.Unavailable(op, err)
 }
 
 // wherever locates the data of a generation: in the data directory, or else in its retained directory.
-func wherever(c spec.Config, generation string) spec.Config {
+func wherever(c pgmgr.Config, generation string) pgmgr.Config {
 	if !disk.Exists(c.RetainedDir(generation)) && c.Stamp() == generation {
-		return spec.Config{DataDir: c.Home()}
+		return pgmgr.Config{DataDir: c.Home()}
 	}
-	return spec.Config{DataDir: c.RetainedDir(generation)}
+	return pgmgr.Config{DataDir: c.RetainedDir(generation)}
 }
 
 // Castagnoli is the table of PostgreSQL's checksums.

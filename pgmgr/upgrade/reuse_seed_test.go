@@ -9,8 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgdata"
 )
 
@@ -22,7 +21,7 @@ func FuzzDataDirectoryFiles(f *testing.F) {
 	f.Add(binary.NativeEndian.AppendUint32(make([]byte, 288), crc32.Checksum(make([]byte, 288), Castagnoli)))
 	dir := f.TempDir()
 	path := filepath.Join(dir, "postmaster.pid")
-	for _, name := range []string{instance.PostmasterOpts, spec.BackupLabel} {
+	for _, name := range []string{pgmgr.PostmasterOpts, pgmgr.BackupLabel} {
 		if err := os.Symlink(path, filepath.Join(dir, name)); err != nil {
 			f.Fatal(err)
 		}
@@ -31,16 +30,16 @@ func FuzzDataDirectoryFiles(f *testing.F) {
 		if err := os.WriteFile(path, content, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if at := spec.ListensAt(dir); at.Port < 0 || at.Port > 65535 || strings.Contains(at.SocketDir+at.Address, "\n") {
+		if at := pgmgr.ListensAt(dir); at.Port < 0 || at.Port > 65535 || strings.Contains(at.SocketDir+at.Address, "\n") {
 			t.Errorf("it listens at %+v", at)
 		}
-		if spec.Starting(dir, spec.PIDFile(dir)) && !bytes.Contains(content, []byte("starting")) {
+		if pgmgr.PostmasterStarting(dir, pgmgr.PIDFile(dir)) && !bytes.Contains(content, []byte("starting")) {
 			t.Error("the server counts as starting")
 		}
-		if instance.RanOrCopiedHere(spec.Config{DataDir: dir}) && !bytes.Contains(content, []byte(`"-D"`)) {
+		if pgmgr.RanOrCopiedHere(pgmgr.Config{DataDir: dir}) && !bytes.Contains(content, []byte(`"-D"`)) {
 			t.Error("the server counts as having run here")
 		}
-		if (instance.Marker{DataDir: dir}).Copied(dir) && instance.HoldsBackup(dir) {
+		if (pgmgr.Marker{DataDir: dir}).Copied(dir) && pgmgr.HoldsBackup(dir) {
 			t.Error("somebody's backup counts as an interrupted copy, which may be removed")
 		}
 		if control, err := pgdata.ReadControlFile(path, 15); err == nil {

@@ -10,11 +10,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/server"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 )
 
 // From PostgreSQL 16 and earlier, pg_upgrade re-creates a subscription disabled, without its tables and without its
@@ -77,27 +74,27 @@ func readSubscriptions(ctx context.Context, ask asker, first string) (subscripti
 }
 
 // CheckSubscriptions checks the running primary's subscriptions, which have these names.
-func (m *Manager) CheckSubscriptions(ctx context.Context, names []string, f *events.Findings) {
-	cfg := m.Config().OfRole(spec.RolePrimary)
+func (m *Upgrader) CheckSubscriptions(ctx context.Context, names []string, f *events.Findings) {
+	cfg := m.Config().OfRole(pgmgr.RolePrimary)
 	if _, err := readSubscriptions(ctx, m.AskIn, cfg.AgentDatabase()); err != nil {
 		f.Refuse("%v", err)
 	}
 	const origins, since, byDefault = "max_active_replication_origins", 18, "10"
-	set, _ := spec.ParameterIn(cfg.Parameters, origins)
-	if f.From < since && f.To >= since && spec.Atoi(cmp.Or(set, byDefault)) < len(names) {
+	set, _ := pgmgr.ParameterIn(cfg.Parameters, origins)
+	if f.From < since && f.To >= since && pgmgr.Atoi(cmp.Or(set, byDefault)) < len(names) {
 		f.Refuse("PostgreSQL %d needs %s for the subscriptions: set it to more than %d in the dynamic configuration", f.To, origins, len(names))
 	}
 	f.Note("subscriptions keep their tables and their position, and publishers retain WAL for them meanwhile: %s", strings.Join(names, ", "))
 }
 
 // saveSubscriptions reads from the stopped old data what pg_upgrade is going to lose.
-func (m *Manager) saveSubscriptions(ctx context.Context, next *instance.Instance) (state subscriptionState, err error) {
+func (m *Upgrader) saveSubscriptions(ctx context.Context, next *pgmgr.Manager) (state subscriptionState, err error) {
 	cfg := m.Config()
-	if cfg.DataVersion() >= keepsLogicalState || !instance.MayHaveSubscriptions(cfg) {
+	if cfg.DataVersion() >= keepsLogicalState || !pgmgr.MayHaveSubscriptions(cfg) {
 		return nil, nil
 	}
 	cfg.RunDir = next.Config().RunDir // so that ScrapUpgrade ends a server that an interruption has left
-	err = m.asPgUpgradeWould(ctx, instance.Offline(cfg, m.Log), cfg.ConfFile(), func(ask asker) (err error) {
+	err = m.asPgUpgradeWould(ctx, pgmgr.Offline(cfg, m.Log), cfg.ConfFile(), func(ask asker) (err error) {
 		state, err = readSubscriptions(ctx, ask, "template1")
 		return err
 	})
@@ -105,7 +102,7 @@ func (m *Manager) saveSubscriptions(ctx context.Context, next *instance.Instance
 }
 
 // restoreSubscriptions writes the state to the new data, after pg_upgrade.
-func (m *Manager) restoreSubscriptions(ctx context.Context, next *instance.Instance, state subscriptionState) error {
+func (m *Upgrader) restoreSubscriptions(ctx context.Context, next *pgmgr.Manager, state subscriptionState) error {
 	if len(state) == 0 {
 		return nil
 	}
@@ -121,11 +118,11 @@ func (m *Manager) restoreSubscriptions(ctx context.Context, next *instance.Insta
 
 // asPgUpgradeWould runs f on a private server in binary upgrade mode. Only that mode also prevents a vacuum against
 // wraparound, which would change files that both versions share.
-func (m *Manager) asPgUpgradeWould(ctx context.Context, data *instance.Instance, confFile string, f func(asker) error) error {
+func (m *Upgrader) asPgUpgradeWould(ctx context.Context, data *pgmgr.Manager, confFile string, f func(asker) error) error {
 	cfg := data.Config()
-	s := session.Target{
-		Host: m.Config().RunDir, Port: cfg.Port%65535 + 1, App: session.AppOperation, Version: cfg.DataVersion(), Superuser: true,
-		As: spec.Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},
+	s := pgmgr.Target{
+		Host: m.Config().RunDir, Port: cfg.Port%65535 + 1, App: pgmgr.AppOperation, Version: cfg.DataVersion(), Superuser: true,
+		As: pgmgr.Credentials{Username: cfg.Superuser.Username, SSLMode: "disable"},
 	}
 	options := fmt.Sprintf("-b -c config_file='%s' -c hba_file='%s' -c listen_addresses= -p %d -k '%s' -c unix_socket_permissions=0700",
 		confFile, draftHBA(cfg), s.Port, s.Host)
@@ -133,11 +130,11 @@ func (m *Manager) asPgUpgradeWould(ctx context.Context, data *instance.Instance,
 		options += " -c max_slot_wal_keep_size=-1" // some minor releases refuse -b otherwise
 	}
 	logged := disk.Size(cfg.LogFile())
-	_, err := data.Run(ctx, instance.Tool{Name: "pg_ctl", Commands: true, Args: []string{
+	_, err := data.RunTool(ctx, pgmgr.Tool{Name: "pg_ctl", Commands: true, Args: []string{
 		"start", "-D", cfg.DataDir, "-l", cfg.LogFile(), "-t", "3600", "-o", options,
 	}})
 	if err != nil {
-		return errors.Join(fmt.Errorf("%w: %s", err, server.LogSince(cfg.LogFile(), logged)), data.EndLeftovers(context.WithoutCancel(ctx)))
+		return errors.Join(fmt.Errorf("%w: %s", err, pgmgr.LogSince(cfg.LogFile(), logged)), data.EndLeftovers(context.WithoutCancel(ctx)))
 	}
 	err = f(func(ctx context.Context, database, sql string) ([]string, error) {
 		s.Database = database
@@ -145,10 +142,10 @@ func (m *Manager) asPgUpgradeWould(ctx context.Context, data *instance.Instance,
 		if err != nil {
 			return nil, err
 		}
-		defer session.HangUp(conn)
+		defer pgmgr.HangUp(conn)
 		return firstColumns(conn.Exec(ctx, sql))
 	})
-	_, stopped := data.Run(ctx, instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", cfg.DataDir, "-t", "3600"}})
+	_, stopped := data.RunTool(ctx, pgmgr.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", cfg.DataDir, "-t", "3600"}})
 	return errors.Join(err, stopped, data.EndLeftovers(context.WithoutCancel(ctx)))
 }
 

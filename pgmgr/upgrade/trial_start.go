@@ -13,10 +13,8 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/pgmgr/internal/conffile"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 )
@@ -25,11 +23,11 @@ import (
 // would disturb the running server is overridden: it listens on a private socket, archives nothing, logs to its own file and
 // takes little memory.
 
-// trial is such a server, on the data of the embedded Instance.
+// trial is such a server, on the data of the embedded Manager.
 type trial struct {
-	*instance.Instance
+	*pgmgr.Manager
 	// member is the real configuration, for one role.
-	member spec.Config
+	member pgmgr.Config
 	// rules maps the files that were written as substitutes to the member's files that they stand for.
 	rules map[string]string
 }
@@ -48,8 +46,8 @@ func (t *trial) moved(path string) string {
 }
 
 // newTrial copies the member's files to the draft, and generates the rest as a start would. The caller must call end.
-func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role spec.Role) (t *trial, err error) {
-	t = &trial{Instance: draft, member: m.Config().OfRole(role), rules: map[string]string{}}
+func (m *Upgrader) newTrial(ctx context.Context, draft *pgmgr.Manager, role pgmgr.Role) (t *trial, err error) {
+	t = &trial{Manager: draft, member: m.Config().OfRole(role), rules: map[string]string{}}
 	version, err := draft.ServerVersion(ctx)
 	if err != nil {
 		return t, err
@@ -58,7 +56,7 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 		return t, fmt.Errorf("copy the configuration: %w", err)
 	}
 	// The copy of the generated file may name the member's data directory. Nothing may be started with it.
-	_, err = conffile.CleanAutoConf(draft.Config(), conffile.HeldNames{})
+	_, err = pgmgr.CleanAutoConf(draft.Config(), pgmgr.HeldNames{})
 	if err := errors.Join(err, disk.WritePrivate(draft.Config().DataPath("postgresql.conf"), nil)); err != nil {
 		return t, err
 	}
@@ -71,12 +69,12 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 	for _, r := range []struct {
 		setting, name string
 		lines         []string
-	}{{"hba_file", spec.HBAConf, t.member.PgHBA}, {"ident_file", spec.IdentConf, t.member.PgIdent}} {
+	}{{"hba_file", pgmgr.HBAConf, t.member.PgHBA}, {"ident_file", pgmgr.IdentConf, t.member.PgIdent}} {
 		path := t.moved(cmp.Or(params[r.setting], t.member.ConfPath(r.name)))
 		if len(r.lines) > 0 && params[r.setting] == "" { // next to the real file, so that its includes are found
 			path = filepath.Join(filepath.Dir(path), "."+r.name+".trial")
 			t.rules[path] = t.member.ConfPath(r.name)
-			if err := disk.WritePrivate(path, []byte(conffile.Header+conffile.JoinLines(r.lines))); err != nil {
+			if err := disk.WritePrivate(path, []byte(pgmgr.ConfHeader+pgmgr.JoinLines(r.lines))); err != nil {
 				return t, err
 			}
 		}
@@ -91,21 +89,21 @@ func (m *Manager) newTrial(ctx context.Context, draft *instance.Instance, role s
 			fixed[name] = params[name]
 		}
 	}
-	return t, errors.Join(disk.WritePrivate(t.confFile(), []byte(conffile.RenderConf(cfg, params, version, role, nil))), t.set(fixed))
+	return t, errors.Join(disk.WritePrivate(t.confFile(), []byte(pgmgr.RenderConf(cfg, params, version, role, nil))), t.set(fixed))
 }
 
 // set overrides settings, in the file that is read last.
 func (t *trial) set(settings map[string]string) error {
-	old, err := disk.ReadIfThere(t.Config().DataPath(spec.AutoConf))
+	old, err := disk.ReadIfThere(t.Config().DataPath(pgmgr.AutoConf))
 	if err != nil {
 		return err
 	}
-	return disk.WritePrivate(t.Config().DataPath(spec.AutoConf), []byte(string(old)+"\n"+pgconf.Format(settings)))
+	return disk.WritePrivate(t.Config().DataPath(pgmgr.AutoConf), []byte(string(old)+"\n"+pgconf.Format(settings)))
 }
 
 // ask reads a setting without a start.
 func (t *trial) ask(ctx context.Context, name string) (string, error) {
-	out, err := t.Run(ctx, instance.Tool{Name: "postgres", Args: []string{
+	out, err := t.RunTool(ctx, pgmgr.Tool{Name: "postgres", Args: []string{
 		"-D", t.Config().DataDir, "--config-file=" + t.confFile(), "-c", "log_min_messages=fatal",
 		"-c", "external_pid_file=" + t.Config().DataPath("trial.pid"), "-C", name,
 	}})
@@ -119,7 +117,7 @@ func (t *trial) start(ctx context.Context) error {
 		"listen_addresses": "",
 		"port":             strconv.Itoa(t.port()), "unix_socket_directories": t.member.RunDir, "unix_socket_permissions": "0700",
 		"external_pid_file": t.Config().DataPath("trial.pid"), "archive_mode": "off",
-		spec.GUCSyncNames: "", "shared_buffers": "32MB", "huge_pages": "off",
+		pgmgr.GUCSyncNames: "", "shared_buffers": "32MB", "huge_pages": "off",
 		"logging_collector": "off", "log_destination": "stderr", "log_line_prefix": "",
 		"log_min_messages": "warning", "log_error_verbosity": "default",
 		"lc_messages": "C", "fsync": "off", "default_transaction_read_only": "off", "restart_after_crash": "off",
@@ -131,7 +129,7 @@ func (t *trial) start(ctx context.Context) error {
 	if err := errors.Join(t.set(harmless), os.RemoveAll(log)); err != nil {
 		return err
 	}
-	_, err := t.Run(ctx, instance.Tool{Name: "pg_ctl", Commands: true, Args: []string{
+	_, err := t.RunTool(ctx, pgmgr.Tool{Name: "pg_ctl", Commands: true, Args: []string{
 		"start", "-D", t.Config().DataDir, "-l", log, "-o", "-c config_file='" + strings.ReplaceAll(t.confFile(), "'", `'\''`) + "'",
 	}})
 	if err == nil || ctx.Err() != nil {
@@ -144,7 +142,7 @@ func (t *trial) start(ctx context.Context) error {
 var (
 	logLevel = regexp.MustCompile(`(LOG|WARNING|FATAL|PANIC|DETAIL|HINT|CONTEXT): +`)
 	// routineLines includes what a library's worker causes under NoWorkers.
-	routineLines = regexp.MustCompile(`starting PostgreSQL|listening on|database system|background workers|increasing .*` + spec.GUCWorkers)
+	routineLines = regexp.MustCompile(`starting PostgreSQL|listening on|database system|background workers|increasing .*` + pgmgr.GUCWorkers)
 )
 
 // startFailure extracts the messages of a server that did not start, without the routine ones.
@@ -170,20 +168,20 @@ func (t *trial) plain(message string) string {
 // draft's own.
 func (t *trial) end(ctx context.Context) (err error) {
 	ctx = context.WithoutCancel(ctx)
-	if spec.PIDFile(t.Config().DataDir) > 0 {
-		_, err = t.Run(ctx, instance.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", t.Config().DataDir, "-m", "fast"}})
+	if pgmgr.PIDFile(t.Config().DataDir) > 0 {
+		_, err = t.RunTool(ctx, pgmgr.Tool{Name: "pg_ctl", Args: []string{"stop", "-D", t.Config().DataDir, "-m", "fast"}})
 	}
 	for path := range t.rules {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
-	return errors.Join(err, t.EndLeftovers(ctx), disk.WritePrivate(t.Config().DataPath(spec.AutoConf), nil))
+	return errors.Join(err, t.EndLeftovers(ctx), disk.WritePrivate(t.Config().DataPath(pgmgr.AutoConf), nil))
 }
 
 // TryStarts starts the draft in each role that has a configuration of its own.
-func (m *Manager) TryStarts(ctx context.Context, draft *instance.Instance, f *events.Findings) error {
-	roles := []spec.Role{spec.RolePrimary}
+func (m *Upgrader) TryStarts(ctx context.Context, draft *pgmgr.Manager, f *events.Findings) error {
+	roles := []pgmgr.Role{pgmgr.RolePrimary}
 	if m.Config().DiffersByRole() {
-		roles = append(roles, spec.RoleReplica)
+		roles = append(roles, pgmgr.RoleReplica)
 	}
 	for _, role := range roles {
 		t, err := m.newTrial(ctx, draft, role)
@@ -232,7 +230,7 @@ func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 	}
 	needed, err := t.ask(ctx, "shared_memory_size_in_huge_pages")
 	size, unknown := t.ask(ctx, "huge_page_size")
-	if err != nil || unknown != nil || spec.Atoi(needed) <= 0 {
+	if err != nil || unknown != nil || pgmgr.Atoi(needed) <= 0 {
 		f.Note("huge_pages is on; not checked: whether the kernel has enough of them")
 		return
 	}
@@ -243,9 +241,9 @@ func (t *trial) checkHugePages(ctx context.Context, f *events.Findings) {
 	has := 0
 	for _, name := range []string{"nr_hugepages", "nr_overcommit_hugepages"} {
 		b, _ := os.ReadFile("/sys/kernel/mm/hugepages/hugepages-" + size + "kB/" + name) // a kernel without them has none
-		has += spec.Atoi(strings.TrimSpace(string(b)))
+		has += pgmgr.Atoi(strings.TrimSpace(string(b)))
 	}
-	if has < spec.Atoi(needed) {
+	if has < pgmgr.Atoi(needed) {
 		f.Refuse("huge_pages is on, PostgreSQL %d needs %s huge pages, and the kernel has %d: raise vm.nr_hugepages",
 			t.Config().DataVersion(), needed, has)
 	}

@@ -17,31 +17,28 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/formerprimary"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
-	"github.com/pgregent/regent/pgmgr/internal/fail"
-	"github.com/pgregent/regent/pgmgr/internal/instance"
-	"github.com/pgregent/regent/pgmgr/internal/session"
-	"github.com/pgregent/regent/pgmgr/internal/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
 	"github.com/pgregent/regent/pgmgr/retained"
 )
 
-// draft returns an Instance for the data that an upgrade creates, in the generation's retained directory. It has its own
+// draft returns a Manager for the data that an upgrade creates, in the generation's retained directory. It has its own
 // run directory, so its locks do not conflict with operations on the running server. pg_upgrade's logs stay there.
-func (m *Manager) draft(generation, binDir string) *instance.Instance {
-	cfg := m.Config().OfRole(spec.RolePrimary)
+func (m *Upgrader) draft(generation, binDir string) *pgmgr.Manager {
+	cfg := m.Config().OfRole(pgmgr.RolePrimary)
 	cfg.DataDir, cfg.BinDir, cfg.RunDir = cfg.RetainedDir(generation), binDir, filepath.Join(cfg.RunDir, "pg_upgrade")
-	return instance.Offline(cfg, m.Log)
+	return pgmgr.Offline(cfg, m.Log)
 }
 
-func draftConf(c spec.Config) string { return filepath.Join(c.RunDir, "postgresql.conf") }
-func draftHBA(c spec.Config) string  { return filepath.Join(c.RunDir, spec.HBAConf) }
+func draftConf(c pgmgr.Config) string { return filepath.Join(c.RunDir, "postgresql.conf") }
+func draftHBA(c pgmgr.Config) string  { return filepath.Join(c.RunDir, pgmgr.HBAConf) }
 
 // Upgrade creates the next version's data from the stopped primary's, and leaves it in the generation's retained
 // directory. A second call starts over. Until the new data has served clients, ScrapUpgrade makes the old data usable
 // again, even after links were made.
-func (m *Manager) Upgrade(ctx context.Context, generation string, o events.UpgradeOptions, g *instance.Gauge) (retained.Made, error) {
+func (m *Upgrader) Upgrade(ctx context.Context, generation string, o events.UpgradeOptions, g *pgmgr.Gauge) (retained.Made, error) {
 	cfg, next := m.Config(), m.draft(generation, o.BinDir)
 	g.SetStep("creating the new data directory")
 	if _, err := m.beginDraft(ctx, generation, o); err != nil {
@@ -54,15 +51,15 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	if err != nil {
 		return retained.Made{}, fmt.Errorf("read the state of the subscriptions: %w", err)
 	}
-	said, total := &instance.LiveOutput{}, retained.DataBytes(cfg)
-	g.Follow(func() instance.Headway {
+	said, total := &pgmgr.LiveOutput{}, retained.DataBytes(cfg)
+	g.Follow(func() pgmgr.Headway {
 		step, _, _ := strings.Cut(strings.TrimSpace(pgproc.LastLines(said.String(), 1)), "  ")
 		if strings.Contains(step, "user relation files") || strings.HasPrefix(step, "/") {
-			return instance.Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: retained.DataBytes(next.Config()), Of: total}
+			return pgmgr.Headway{Step: "pg_upgrade: tables' files (" + o.Transfer + ")", Bytes: retained.DataBytes(next.Config()), Of: total}
 		}
-		return instance.Headway{Step: "pg_upgrade: " + cmp.Or(strings.Trim(step, "-"), "working")}
+		return pgmgr.Headway{Step: "pg_upgrade: " + cmp.Or(strings.Trim(step, "-"), "working")}
 	})
-	if err := m.pgUpgrade(ctx, next, o, instance.Tool{Log: said}); err != nil {
+	if err := m.pgUpgrade(ctx, next, o, pgmgr.Tool{Log: said}); err != nil {
 		return retained.Made{}, err
 	}
 	if err := m.restoreSubscriptions(ctx, next, subscriptions); err != nil {
@@ -74,32 +71,32 @@ func (m *Manager) Upgrade(ctx context.Context, generation string, o events.Upgra
 	return retained.Describe(ctx, next, generation)
 }
 
-// ScrapUpgrade stops and deletes what Upgrade or CheckUpgrade left of a generation that has never served clients.
-func (m *Manager) ScrapUpgrade(ctx context.Context, generation string) error {
+// ScrapUpgrade stops and deletes what Upgrade or CheckNewVersion left of a generation that has never served clients.
+func (m *Upgrader) ScrapUpgrade(ctx context.Context, generation string) error {
 	const op = "remove an unused upgrade"
 	cfg, next := m.Config(), m.draft(generation, "")
 	if generation == "" { // that retained directory would be the original data
-		return fail.Refused(op, errors.New("no generation is named"))
+		return pgmgr.Refused(op, errors.New("no generation is named"))
 	}
 	if err := os.MkdirAll(next.Config().RunDir, 0o700); err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
 	if err := next.EndLeftovers(ctx); err != nil {
 		return err
 	}
 	if err := m.Retained.EndMoves(); err != nil {
-		return fail.OrUnavailable(op, err)
+		return pgmgr.OrUnavailable(op, err)
 	}
 	err := m.removeDraft(cfg, next.Config(), generation)
-	if err == nil && !disk.Exists(cfg.DataPath(spec.LiveControl)) && disk.Exists(cfg.DataPath(spec.DisabledControl)) {
-		err = m.Retained.Files.Rename(cfg.DataPath(spec.DisabledControl), cfg.DataPath(spec.LiveControl))
+	if err == nil && !disk.Exists(cfg.DataPath(pgmgr.LiveControl)) && disk.Exists(cfg.DataPath(pgmgr.DisabledControl)) {
+		err = m.Retained.Files.Rename(cfg.DataPath(pgmgr.DisabledControl), cfg.DataPath(pgmgr.LiveControl))
 	}
-	return fail.Unavailable(op, err)
+	return pgmgr.Unavailable(op, err)
 }
 
 // removeDraft deletes the draft, including directories that initdb and pg_upgrade created before they could link to
 // them. Both tools refuse to start over while those exist.
-func (m *Manager) removeDraft(cfg, draft spec.Config, generation string) error {
+func (m *Upgrader) removeDraft(cfg, draft pgmgr.Config, generation string) error {
 	for _, o := range retained.ExternalDirs(cfg) {
 		if major := draft.DataVersion(); o.Prefix != "" && major > cfg.DataVersion() {
 			for _, dir := range (retained.ExternalDir{Place: o.Place, Prefix: retained.TablespacePrefix(major)}).Entries() {
@@ -110,7 +107,7 @@ func (m *Manager) removeDraft(cfg, draft spec.Config, generation string) error {
 	err := m.Retained.Files.RemoveRetained(draft, true)
 	for _, o := range retained.ExternalDirs(cfg) {
 		if err == nil && o.Prefix == "" {
-			err = m.Retained.Files.Remove(o.Place + spec.RetainedSuffix(generation))
+			err = m.Retained.Files.Remove(o.Place + pgmgr.RetainedSuffix(generation))
 		}
 	}
 	return err
@@ -118,7 +115,7 @@ func (m *Manager) removeDraft(cfg, draft spec.Config, generation string) error {
 
 // beginDraft creates an empty cluster of the new version. Its configuration is the old one, except for settings with
 // outside effects. rejected lists the parameters that the new version does not accept.
-func (m *Manager) beginDraft(ctx context.Context, generation string, o events.UpgradeOptions) (rejected map[string]string, err error) {
+func (m *Upgrader) beginDraft(ctx context.Context, generation string, o events.UpgradeOptions) (rejected map[string]string, err error) {
 	cfg, next := m.Config(), m.draft(generation, o.BinDir)
 	if err := m.ScrapUpgrade(ctx, generation); err != nil {
 		return nil, err
@@ -131,10 +128,10 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 		o.InitDB...)
 	for _, out := range retained.ExternalDirs(cfg) {
 		if out.Prefix == "" {
-			args = append(args, "--waldir="+out.Place+spec.RetainedSuffix(generation))
+			args = append(args, "--waldir="+out.Place+pgmgr.RetainedSuffix(generation))
 		}
 	}
-	if _, err := next.Run(ctx, instance.Tool{Name: "initdb", Args: args, Commands: true}); err != nil {
+	if _, err := next.RunTool(ctx, pgmgr.Tool{Name: "initdb", Args: args, Commands: true}); err != nil {
 		return nil, err
 	}
 	version, err := next.ServerVersion(ctx)
@@ -147,10 +144,10 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 	}
 	maps.DeleteFunc(params, func(name, _ string) bool { return rejected[name] != "" })
 	conf := "include " + pgconf.Quote(cfg.IncludedConf()) + "\n" + pgconf.Format(params) +
-		"include_if_exists " + pgconf.Quote(cfg.DataPath(spec.AutoConf)) + "\n" +
+		"include_if_exists " + pgconf.Quote(cfg.DataPath(pgmgr.AutoConf)) + "\n" +
 		pgconf.Format(map[string]string{
-			"data_directory": next.Config().DataDir, "hba_file": draftHBA(next.Config()), "ident_file": next.Config().DataPath(spec.IdentConf),
-			"external_pid_file": filepath.Join(next.Config().RunDir, "pid"), "archive_mode": "off", spec.GUCSyncNames: "", "ssl": "off",
+			"data_directory": next.Config().DataDir, "hba_file": draftHBA(next.Config()), "ident_file": next.Config().DataPath(pgmgr.IdentConf),
+			"external_pid_file": filepath.Join(next.Config().RunDir, "pid"), "archive_mode": "off", pgmgr.GUCSyncNames: "", "ssl": "off",
 			"logging_collector": "off", "log_destination": "stderr", "shared_buffers": "128MB", "huge_pages": "off",
 			"lc_messages": "C", "statement_timeout": "0", "default_transaction_read_only": "off",
 		})
@@ -160,7 +157,7 @@ func (m *Manager) beginDraft(ctx context.Context, generation string, o events.Up
 }
 
 // shutDownCleanly runs crash recovery on a primary that was killed. An interruption kills pg_upgrade's own server too.
-func (m *Manager) shutDownCleanly(ctx context.Context) error {
+func (m *Upgrader) shutDownCleanly(ctx context.Context) error {
 	const op = "prepare the old data"
 	cfg := m.Config()
 	if err := m.MustBeDown(ctx, op); err != nil {
@@ -171,18 +168,18 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 	case err != nil:
 		return err
 	case control.WasStandby() || m.IsStandbyDir():
-		return fail.Refused(op, errors.New("this member is no longer the primary"))
+		return pgmgr.Refused(op, errors.New("this member is no longer the primary"))
 	}
 	if err := formerprimary.Unmark(cfg.DataDir); err != nil {
-		return fail.Unavailable(op, err)
+		return pgmgr.Unavailable(op, err)
 	}
-	if control.Clean() && spec.PIDFile(cfg.DataDir) == 0 {
+	if control.Clean() && pgmgr.PIDFile(cfg.DataDir) == 0 {
 		return nil
 	}
 	if err := m.ClearStalePID(); err != nil {
 		return err
 	}
-	_, err = m.Run(ctx, instance.Tool{
+	_, err = m.RunTool(ctx, pgmgr.Tool{
 		Name: "postgres", Args: []string{"--single", "-D", cfg.DataDir, "--config-file=" + cfg.ConfFile(), "template1"}, Writes: true,
 	})
 	return err
@@ -192,7 +189,7 @@ func (m *Manager) shutDownCleanly(ctx context.Context) error {
 func jobsOf(o events.UpgradeOptions) int { return cmp.Or(o.Jobs, min(runtime.NumCPU(), 16)) }
 
 // pgUpgrade runs pg_upgrade, with the additional settings in t.
-func (m *Manager) pgUpgrade(ctx context.Context, next *instance.Instance, o events.UpgradeOptions, t instance.Tool) error {
+func (m *Upgrader) pgUpgrade(ctx context.Context, next *pgmgr.Manager, o events.UpgradeOptions, t pgmgr.Tool) error {
 	cfg := m.Config()
 	o.Jobs = jobsOf(o)
 	t.Name, t.Commands = "pg_upgrade", true
@@ -203,7 +200,7 @@ func (m *Manager) pgUpgrade(ctx context.Context, next *instance.Instance, o even
 	if o.Transfer != events.TransferCopy {
 		t.Args = append(t.Args, "--"+o.Transfer)
 	}
-	out, err := next.Run(ctx, t)
+	out, err := next.RunTool(ctx, t)
 	left := next.EndLeftovers(context.WithoutCancel(ctx))
 	// The script would delete the path that the new data is going to have.
 	left = errors.Join(left, os.RemoveAll(filepath.Join(next.Config().RunDir, "delete_old_cluster.sh")))
@@ -220,7 +217,7 @@ var (
 
 // upgradeFailure builds an error from pg_upgrade's output after its last successful step, and the end of the report
 // file that it names. It copies the logs out of the draft.
-func upgradeFailure(c spec.Config, out string) error {
+func upgradeFailure(c pgmgr.Config, out string) error {
 	const logs = "pg_upgrade_output.d"
 	text := strings.ReplaceAll(passedStep.ReplaceAllString(out, ""), "Failure, exiting", "")
 	if os.CopyFS(filepath.Join(c.RunDir, logs), os.DirFS(c.DataPath(logs))) == nil {
@@ -241,7 +238,7 @@ func upgradeFailure(c spec.Config, out string) error {
 var serversOwn = regexp.MustCompile(`^(PG_VERSION|base|global|log|pg_[a-z_]+|pg_upgrade_output\.d|postmaster\..*|backup_.*|tablespace_map.*|.*\.signal|current_logfiles|\..*|lost\+found)$`)
 
 // carryFiles copies the operator's files to the new data directory: configuration, certificates and the like.
-func carryFiles(c, to spec.Config) error {
+func carryFiles(c, to pgmgr.Config) error {
 	return filepath.WalkDir(c.Home(), func(path string, e os.DirEntry, err error) error {
 		name, inside := strings.CutPrefix(path, c.Home()+"/")
 		switch {
@@ -266,14 +263,14 @@ func carryFiles(c, to spec.Config) error {
 }
 
 // Analyze runs ANALYZE in stages, to rebuild the statistics that an upgrade does not carry over.
-func (m *Manager) Analyze(ctx context.Context, g *instance.Gauge) error {
+func (m *Upgrader) Analyze(ctx context.Context, g *pgmgr.Gauge) error {
 	const stages = 3
 	cfg := m.Config()
 	databases, err := m.AskIn(ctx, cfg.AgentDatabase(), openDatabases)
 	if err != nil {
 		return err
 	}
-	here := session.Local(cfg, session.AppOperation)
+	here := pgmgr.LocalTarget(cfg, pgmgr.AppOperation)
 	login, err := m.ToolLogin(ctx, "analyze", events.Upstream{Host: here.Host, Port: here.Port}, cfg.Superuser)
 	if err != nil {
 		return err
@@ -285,15 +282,15 @@ func (m *Manager) Analyze(ctx context.Context, g *instance.Gauge) error {
 		passes = [][]string{{"--analyze-in-stages", "--missing-stats-only"}, {"--analyze-only"}}
 		total += len(databases)
 	}
-	said := &instance.LiveOutput{}
-	g.Follow(func() instance.Headway {
+	said := &pgmgr.LiveOutput{}
+	g.Follow(func() pgmgr.Headway {
 		done := strings.Count(said.String(), "Generating ") + strings.Count(said.String(), "vacuuming database")
-		return instance.Headway{Step: fmt.Sprintf("statistics: pass %d of %d", max(1, done), total)}
+		return pgmgr.Headway{Step: fmt.Sprintf("statistics: pass %d of %d", max(1, done), total)}
 	})
 	env := append(login.Env, "PGOPTIONS=-c synchronous_commit=local -c statement_timeout=0 -c lock_timeout=0")
 	for _, pass := range passes {
 		args := append(pass, "--all", "--no-password", "--maintenance-db="+login.Conninfo, "--jobs="+strconv.Itoa(min(runtime.NumCPU(), 4)))
-		if _, err := m.Run(ctx, instance.Tool{Name: "vacuumdb", Args: args, Env: env, Log: said}); err != nil {
+		if _, err := m.RunTool(ctx, pgmgr.Tool{Name: "vacuumdb", Args: args, Env: env, Log: said}); err != nil {
 			return err
 		}
 	}
@@ -308,9 +305,9 @@ func (m *Manager) Analyze(ctx context.Context, g *instance.Gauge) error {
 
 // analyzePartitioned runs ANALYZE on the partitioned tables that have no statistics. Autovacuum never does, nor does vacuumdb before
 // PostgreSQL 19. It goes on after an error, which may come from the server of a foreign partition.
-func (m *Manager) analyzePartitioned(ctx context.Context, database string) error {
+func (m *Upgrader) analyzePartitioned(ctx context.Context, database string) error {
 	return m.WithDatabase(ctx, "analyze partitioned tables", database, func(conn *pgconn.PgConn) error {
-		tables, err := session.Column(ctx, conn, `SELECT c.oid::regclass FROM pg_class c WHERE relkind = 'p' AND NOT relispartition
+		tables, err := pgmgr.QueryColumn(ctx, conn, `SELECT c.oid::regclass FROM pg_class c WHERE relkind = 'p' AND NOT relispartition
 			AND relpersistence <> 't' AND NOT EXISTS (SELECT FROM pg_statistic WHERE starelid = c.oid)`)
 		for _, table := range tables {
 			if _, err := conn.Exec(ctx, "SET synchronous_commit = local; ANALYZE "+table).ReadAll(); err != nil && conn.IsClosed() {

@@ -3,6 +3,7 @@ package main
 import (
 	"maps"
 	"slices"
+	"strings"
 )
 
 // areas are the parts of the code that can lose data. Each is compiled and tested by itself.
@@ -40,24 +41,24 @@ func roles() target {
 
 // divergence is the comparison of a member's WAL with the upstream's history, before it follows.
 func divergence() target {
-	const rejoin = "pgmgr/internal/rejoin"
 	parts := map[string][]string{
-		rejoin + "/divergence.go":    {"divergence", "lineageConflict", "reachesBeyond", "noteMissedFork", "fromControl"},
-		rejoin + "/same_timeline.go": {"divergenceOnOneTimeline"},
+		"pgmgr/rejoin_divergence.go":    {"divergence", "lineageConflict", "reachesBeyond", "noteMissedFork", "fromControl"},
+		"pgmgr/rejoin_same_timeline.go": {"divergenceOnOneTimeline"},
 	}
 	return target{
-		name: "divergence", effects: true, packages: []string{rejoin}, files: slices.Sorted(maps.Keys(parts)), parts: parts,
-		testFiles: in(rejoin, "divergence_test.go", "beyond_test.go"),
+		name: "divergence", effects: true, packages: []string{"pgmgr"}, files: slices.Sorted(maps.Keys(parts)), parts: parts,
+		testFiles: in("pgmgr", "rejoin_divergence_test.go", "rejoin_beyond_test.go"),
 	}
 }
 
 // archiving is the choice of the WAL that is archived, kept, or counted as archived.
 func archiving() target {
-	const archive = "pgmgr/internal/archive"
+	files := slices.DeleteFunc(sources([]string{"pgmgr"}, nil), func(f string) bool { return !strings.HasPrefix(f, "pgmgr/archive_") })
 	return target{
-		name: "archiving", effects: true, packages: []string{archive}, files: sources([]string{archive}, nil),
+		name: "archiving", effects: true, packages: []string{"pgmgr"}, files: append(files, "pgmgr/pgdata/wal_history.go"),
+		testFiles: in("pgmgr", "archive_*_test.go"),
 		except: []string{
-			"toolsError", "archiverFailure", "lastArchiveError", "oldestOf", "Command", // they only report
+			"toolsError", "archiverFailure", "lastArchiveError", "oldestOf", "PrimaryArchiveCommand", // they only report
 			"WakeArchiver", "files", // they only save time
 		},
 	}
@@ -74,46 +75,45 @@ func archivePeers() target {
 
 // deletion is the choice of what is removed of a data directory, its WAL and its tablespaces.
 func deletion() target {
-	const instance = "pgmgr/internal/instance"
 	parts := map[string][]string{
-		instance + "/datadir.go":      {"IsDataDirEmpty", "LooksLikeCluster", "MustBeDown"},
+		"pgmgr/datadir.go":            {"IsDataDirEmpty", "LooksLikeCluster", "MustBeDown"},
 		"pgmgr/internal/disk/disk.go": {"Exists", "SameFile", "IsEmpty", "RemoveEach"},
 	}
-	whole := in(instance, "delete.go", "failed_bootstrap.go", "fingerprint.go", "leftover.go", "marker.go", "move_data.go",
-		"tablespaces.go", "waldir.go", "whole_backup.go")
+	whole := in("pgmgr", "datadir_delete.go", "datadir_failed_bootstrap.go", "datadir_fingerprint.go", "datadir_leftover.go",
+		"datadir_marker.go", "datadir_move.go", "datadir_tablespaces.go", "datadir_waldir.go", "datadir_whole_backup.go")
 	return target{
-		name: "deletion", effects: true, packages: []string{instance}, files: append(whole, slices.Sorted(maps.Keys(parts))...), parts: parts,
-		except: []string{"Describe", "upstreamTablespaces"}, // a text, and a query
+		name: "deletion", effects: true, packages: []string{"pgmgr"}, files: append(whole, slices.Sorted(maps.Keys(parts))...), parts: parts,
+		testFiles: in("pgmgr", "datadir*_test.go"),
+		except:    []string{"Describe", "upstreamTablespaces"}, // a text, and a query
 	}
 }
 
 // replacement is what a copy and a rewind ask before they remove data or WAL. The state machine's area has the verdict.
 func replacement() target {
-	const create, rejoin, server = "pgmgr/internal/create", "pgmgr/internal/rejoin", "pgmgr/internal/server"
 	parts := map[string][]string{
-		create + "/bootstrap.go":     {"takeEmptyDir", "mustBeFillable", "discard"},
-		create + "/clone.go":         {"Clone"},
-		create + "/copy_methods.go":  {"makeRoom"},
-		server + "/half_received.go": {"dropHalfReceived", "RemoveSegment"},
+		"pgmgr/create_bootstrap.go":     {"takeEmptyDir", "mustBeFillable", "discard"},
+		"pgmgr/create_clone.go":         {"Clone"},
+		"pgmgr/create_copy_methods.go":  {"makeRoom"},
+		"pgmgr/server_half_received.go": {"dropHalfReceived", "removeSegment"},
 	}
-	whole := append(in(rejoin, "evidence.go", "unreplayed.go"), create+"/clone_check.go")
+	whole := in("pgmgr", "rejoin_evidence.go", "rejoin_unreplayed.go", "create_clone_check.go")
 	return target{
-		name: "replacement", effects: true, packages: []string{create, rejoin, server},
-		testFiles: slices.Concat(in(create, "clone_check_test.go", "replace_test.go"), in(rejoin, "evidence_test.go", "unreplayed_test.go"),
-			in(server, "*half_received_test.go")),
+		name: "replacement", effects: true, packages: []string{"pgmgr"},
+		testFiles: in("pgmgr", "create_clone_check_test.go", "create_replace_test.go", "rejoin_evidence_test.go", "rejoin_unreplayed_test.go",
+			"server_*half_received_test.go"),
 		files: append(whole, slices.Sorted(maps.Keys(parts))...), parts: parts,
 	}
 }
 
 // retention is the choice of what is removed of the data that a major upgrade or a restore has replaced.
 func retention() target {
-	const retained = "pgmgr/internal/retained"
+	const retained = "pgmgr/retained"
 	parts := map[string][]string{
-		"pgmgr/internal/restore/restore.go": {"ClearForRestore"},
-		"pgmgr/internal/upgrade/upgrade.go": {"ScrapUpgrade", "removeDraft"},
+		"pgmgr/restore/restore.go": {"ClearForRestore"},
+		"pgmgr/upgrade/upgrade.go": {"ScrapUpgrade", "removeDraft"},
 	}
 	return target{
-		name: "retention", effects: true, packages: []string{"pgmgr"}, testFiles: []string{"pgmgr/retained*_test.go"},
+		name: "retention", effects: true, packages: []string{"pgmgr/servertest"}, testFiles: []string{"pgmgr/servertest/retained*_test.go"},
 		files: append(sources([]string{retained}, nil), slices.Sorted(maps.Keys(parts))...), parts: parts,
 		except: []string{"CheckRetention", "sizesOf", "DataBytes", "Describe", "step"}, // they measure, or serve the tests
 	}

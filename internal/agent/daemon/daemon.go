@@ -34,6 +34,7 @@ import (
 	"github.com/pgregent/regent/internal/proxy/pooler"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // daemon holds the parts of the agent's process, in the order in which they are created. close releases them in reverse
@@ -341,7 +342,7 @@ func (d *daemon) run(ctx context.Context, signals <-chan os.Signal) (*agent.Agen
 		return a, nil
 	}
 	d.declare(ctx, twin.done)
-	d.ready, d.servers = sensors.NewReadiness(d.pg, a.Snapshot, d.log), sensors.NewStoreChecker(d.store, a.Snapshot)
+	d.ready, d.servers = sensors.NewReadiness(restore.New(d.pg), a.Snapshot, d.log), sensors.NewStoreChecker(d.store, a.Snapshot)
 	d.disks.Volumes = d.pg.Volumes
 	d.certs.Served, d.certs.Witnesses = d.pg.ServedTLS, func() []health.StoreVoter { return d.witnesses(a.Snapshot()) }
 	server, err := d.listen(a, meter, book)

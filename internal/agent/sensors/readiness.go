@@ -40,7 +40,7 @@ const (
 	grace = 2 * time.Second
 )
 
-// Postgres is the part of pgmgr.Manager that makes the checks.
+// Postgres is the part of restore.Restorer and its pgmgr.Manager that makes the checks.
 type Postgres interface {
 	CheckReady(ctx context.Context, peers []pgmgr.Peer) []pgmgr.Flaw
 	Ages(ctx context.Context) (events.Ages, error)

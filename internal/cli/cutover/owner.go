@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // ownerOf is the user who owns a directory, or postgres if that can't be told.
@@ -68,7 +68,7 @@ func idsOf(name string) (ids []int, u *user.User, err error) {
 // handOver gives the user an empty directory, and creates it where only root can.
 func handOver(dir string, uid, gid int) {
 	var st unix.Stat_t
-	there := pgmgr.NearestExisting(dir)
+	there := restore.NearestExisting(dir)
 	for above := filepath.Dir(dir); above != "/"; above = filepath.Dir(above) {
 		if unix.Stat(above, &st) == nil && st.Uid == 0 && st.Mode&0o011 == 0 { // only root gets there
 			return

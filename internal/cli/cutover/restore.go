@@ -16,13 +16,13 @@ import (
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 func restoreCommand(a *session.App) *cobra.Command {
 	o := options{want: cutover.Change{Kind: cutover.Restore}}
 	r := &o.want.Restore
-	var side pgmgr.SideRestore
+	var side restore.SideRestore
 	var verify bool
 	cmd := &cobra.Command{
 		Use:   "restore [OPTIONS] [CLUSTER_NAME]",

@@ -22,6 +22,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 const intoHelp = "With --into, the cluster keeps running, and only archives its latest WAL. The backup is restored into a directory\n" +
@@ -31,7 +32,7 @@ const intoHelp = "With --into, the cluster keeps running, and only archives its 
 	"is 1 if the backup does not restore, the archive has a gap, or the data is damaged."
 
 // validateInto refuses the options that concern the cluster.
-func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (err error) {
+func validateInto(cmd *cobra.Command, args []string, side restore.SideRestore) (err error) {
 	f := cmd.Flags()
 	switch {
 	case !f.Changed("into") && f.Changed("port"):
@@ -57,7 +58,7 @@ func validateInto(cmd *cobra.Command, args []string, side pgmgr.SideRestore) (er
 }
 
 // restoreInto works on this host. It needs no store, agent or primary.
-func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.SideRestore, verify bool) (err error) {
+func restoreInto(ctx context.Context, a *session.App, args []string, o restore.SideRestore, verify bool) (err error) {
 	if o.Dir, err = filepath.Abs(o.Dir); err != nil {
 		return err
 	}
@@ -79,7 +80,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o pgmgr.Sid
 	}
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
-	s, err := cfg.RestoreInto(ctx, o, &g, a.Env.Log)
+	s, err := restore.RestoreInto(ctx, cfg, o, &g, a.Env.Log)
 	stop()
 	switch {
 	case err != nil && s.DataDir == "" && s.Gap != "":
@@ -124,7 +125,7 @@ func besideMember(a *session.App, args []string, dir string) (*config.Config, er
 	if err := BecomeOwner(c.Postgres.DataDir, dir); err != nil {
 		return nil, err
 	}
-	if errors.Is(unix.Access(pgmgr.NearestExisting(dir), unix.W_OK), os.ErrPermission) {
+	if errors.Is(unix.Access(restore.NearestExisting(dir), unix.W_OK), os.ErrPermission) {
 		return nil, session.Fail("Nothing was restored: the copy runs as %s, who cannot write to %s. Choose another place, such as /var/tmp/copy",
 			ownerOf(c.Postgres.DataDir), session.Printable(dir))
 	}

@@ -10,11 +10,12 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/restore"
 )
 
 // verifyBackup proves that the backup restores. It is made for a timer, so it also removes the copy when its service is
 // stopped or its terminal is closed.
-func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr.SideRestore) error {
+func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o restore.SideRestore) error {
 	ctx, release := signal.NotifyContext(ctx, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer release()
 	began := a.Env.Now()
@@ -28,11 +29,11 @@ func verifyBackup(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr
 }
 
 // Verify prints the progress and the findings of a verification, but not its verdict.
-func Verify(ctx context.Context, a *session.App, cfg pgmgr.Config, o pgmgr.SideRestore) (pgmgr.Verification, error) {
+func Verify(ctx context.Context, a *session.App, cfg pgmgr.Config, o restore.SideRestore) (restore.Verification, error) {
 	began := a.Env.Now()
 	var g pgmgr.Gauge
 	stop := reportProgress(ctx, a, &g)
-	v, err := cfg.VerifyBackup(ctx, o, &g, a.Env.Log)
+	v, err := restore.VerifyBackup(ctx, cfg, o, &g, a.Env.Log)
 	stop()
 	result, _, _ := strings.Cut(v.Result, events.ResultWarning)
 	if !v.Recent.IsZero() {

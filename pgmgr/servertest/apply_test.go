@@ -1,0 +1,21 @@
+package servertest
+
+import (
+	"fmt"
+	"testing"
+)
+
+func TestWhetherCommitsWaitForTheReplayIsSeen(t *testing.T) {
+	t.Parallel()
+	a := newNode(t, "a")
+	a.param("synchronous_commit", "remote_apply")
+	a.startPrimary()
+	replicaOf(t, "b", a)
+	a.eventually("sees what its standby has replayed", func() error {
+		st := a.observe()
+		if !st.RemoteApply || len(st.Standbys) != 1 || st.Standbys[0].Replayed == 0 {
+			return fmt.Errorf("remote_apply %t, standbys %+v", st.RemoteApply, st.Standbys)
+		}
+		return nil
+	})
+}
