@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os/user"
 	"slices"
 	"time"
 
@@ -62,7 +61,7 @@ func TranslatePreread(
 		Restores: slices.ContainsFunc(pg.Postgres.CreateReplicaMethods,
 			func(m pgmgr.Method) bool { return m.NoLeader && m.Command != "" }),
 	}
-	server := postgresConfig(local, d, pg)
+	server := pg.ForAgent(local, d)
 	server.StallTimeout = max(10*timings.TTL, 20*time.Second)
 	set.LimitMemberSlots, server.MeasureWALSpace = local.Regent.LimitMemberSlots, local.Regent.LimitMemberSlots
 	problems = append(problems, translateSlots(d, &set, &server)...)
@@ -82,64 +81,4 @@ func proxyURL(c *config.Config) string {
 // serverURL returns the URL that others connect to. It contains no credentials.
 func serverURL(at config.Address, c *config.Config) string {
 	return fmt.Sprintf("postgres://%s/%s", at, cmp.Or(c.Postgres.Database, "postgres"))
-}
-
-// postgresConfig converts PostgreSQL's settings to pgmgr's configuration.
-func postgresConfig(local *config.Config, d config.Dynamic, s config.Settings) pgmgr.Config {
-	p := s.Postgres
-	params := make(map[string]string, len(p.Parameters)+len(s.CommandLine))
-	maps.Copy(params, p.Parameters)
-	for _, c := range s.CommandLine {
-		if c.Key != "listen_addresses" && c.Key != "port" && c.Key != "cluster_name" {
-			params[c.Key] = c.Value
-		}
-	}
-	if s.DefaultLocks {
-		delete(params, "max_locks_per_transaction") // pgmgr knows the server's version
-	}
-	out := pgmgr.Config{
-		BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir, RunDir: local.Regent.RunDir,
-		ConfigDir: p.ConfigDir, ConfigBaseName: p.ConfigBaseName,
-		Scope: local.Scope, Name: string(local.Name),
-		ListenAddresses: local.Postgres.ListenAddresses, Port: local.Postgres.Port, ConnectHost: local.Postgres.ConnectAddress.Host,
-		UseUnixSocket: p.UseUnixSocket, UseUnixSocketRepl: p.UseUnixSocketRepl, Database: p.Database,
-		Superuser: p.Superuser.Login(), Replication: p.Replication.Login(),
-		Primary: p.Primary, Replica: p.Replica,
-		Parameters: params, PgHBA: p.PgHBA, PgIdent: p.PgIdent, BootstrapHBA: local.Bootstrap.PgHBA,
-		CustomConf: p.CustomConf, RecoveryConf: p.RecoveryConf,
-		InitDB: local.Bootstrap.InitDB, Basebackup: p.Basebackup, RewindOptions: p.RewindOptions, PgPassFile: p.PgPass,
-		Sync: d.SynchronousMode != "off", SyncStrict: d.SynchronousModeStrict,
-		ArchiveKeep: d.ArchiveKeepSize, SaveLostRows: d.SaveLostRows,
-		UseSlots: d.UseSlots, UsePgRewind: p.UsePgRewind, StartTimeout: p.PgCtlTimeout,
-		Bootstrap: local.Bootstrap.Method, PostBootstrap: local.Bootstrap.PostBootstrap,
-		BootstrapCheck: local.Regent.Bootstrap.Check, BootstrapTarget: local.Regent.Bootstrap.Restore,
-		AcceptGap: local.Regent.Bootstrap.DiscardWrites,
-		Callbacks: p.Callbacks, PrePromote: p.PrePromote, BeforeStop: p.BeforeStop, Copies: p.CreateReplicaMethods,
-	}
-	for _, u := range local.Bootstrap.Users {
-		out.Users = append(out.Users, pgmgr.User{Login: pgmgr.Credentials{Username: u.Name, Password: u.Password.Reveal()}, Options: u.Options})
-	}
-	if !p.UseUnixSocket {
-		out.LocalHost = local.Postgres.LocalHost
-	}
-	if p.HasRewind {
-		out.Rewind = p.Rewind.Login()
-	}
-	if out.Superuser.Username == "" {
-		out.Superuser.Username = systemUser()
-	}
-	for _, c := range []*pgmgr.Credentials{&out.Superuser, &out.Replication, &out.Rewind} {
-		c.Krb = p.KrbSrvName
-	}
-	return out
-}
-
-// systemUser returns the operating system user that runs the agent and PostgreSQL. Peer authentication admits this
-// name.
-func systemUser() string {
-	u, err := user.Current()
-	if err != nil {
-		return "" // an empty name is rejected later if it is needed
-	}
-	return u.Username
 }

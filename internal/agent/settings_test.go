@@ -2,6 +2,7 @@ package agent
 
 import (
 	"os"
+	"os/user"
 	"path/filepath"
 	"testing"
 
@@ -46,12 +47,16 @@ bootstrap:
 	if err != nil {
 		t.Fatal(err)
 	}
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
 	for what, got := range map[string][2]string{
 		"proxy":                  {set.ProxyURL, "postgres://10.0.0.1:6432/app"},
 		"configuration":          {pg.ConfigDir, "/etc/shop"},
 		"program":                {pg.BinName["postgres"], "edb-postgres"},
 		"Kerberos":               {pg.Replication.Krb + pg.Superuser.Krb, "pgpg"},
-		"superuser":              {pg.Superuser.Username, systemUser()},
+		"superuser":              {pg.Superuser.Username, me.Username},
 		"the primary's own":      {pg.Primary.Parameters["work_mem"], "6MB"},
 		"what all must agree on": {pg.Primary.Parameters["max_connections"], ""},
 		"the replicas' own":      {pg.Replica.Parameters["work_mem"], "2MB"},

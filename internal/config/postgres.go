@@ -88,16 +88,3 @@ func (c Credentials) Login() pgmgr.Credentials {
 		GSSEncMode: c.GSSEncMode, ChannelBinding: c.ChannelBinding, SSLNegotiation: c.SSLNegotiation,
 	}
 }
-
-// ForInspection returns what pgmgr.Inspect needs to log in as the agent does.
-func (p Postgres) ForInspection() pgmgr.Config {
-	cfg := pgmgr.Config{
-		DataDir: p.DataDir, ListenAddresses: p.ListenAddresses, Port: p.Port, UseUnixSocket: p.UseUnixSocket, Database: p.Database,
-		Parameters: p.Parameters, ConnectHost: p.ConnectAddress.Host, Superuser: p.Superuser.Login(),
-	}
-	cfg.Superuser.Krb = p.KrbSrvName
-	if !p.UseUnixSocket {
-		cfg.LocalHost = p.LocalHost
-	}
-	return cfg
-}

@@ -67,7 +67,7 @@ func WithPrograms(ctx context.Context, c *config.Config) (*config.Config, error)
 		return c, nil
 	}
 	note, err := Postgres{RunDir: c.Regent.RunDir}.ReadNote()
-	if dir := binDir(ctx, note, pgmgr.Config{BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir}); dir != p.BinDir {
+	if dir := binDir(ctx, note, p.ForPrograms()); dir != p.BinDir {
 		c = c.WithBinDir(dir)
 	}
 	return c, err

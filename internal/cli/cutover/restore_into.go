@@ -141,17 +141,7 @@ func LocalServer(ctx context.Context, c *config.Config) pgmgr.Config {
 		d, _ = config.ParseDynamic(c.Bootstrap.DCS) // `config validate` reports its problems
 	}
 	s, _ := config.Effective(c, d, 0)
-	p := s.Postgres
-	cfg := pgmgr.Config{
-		BinDir: p.BinDir, BinName: p.BinName, DataDir: p.DataDir, RunDir: c.Regent.RunDir,
-		ConfigDir: p.ConfigDir, ConfigBaseName: p.ConfigBaseName, Copies: p.CreateReplicaMethods,
-		Scope: c.Scope, Port: c.Postgres.Port, Parameters: p.Parameters, RecoveryConf: p.RecoveryConf, Primary: p.Primary,
-		Superuser: pgmgr.Credentials{Username: cmp.Or(p.Superuser.Username, ownerOf(p.DataDir))}, Bootstrap: c.Bootstrap.Method,
-	}
-	for _, param := range s.CommandLine {
-		cfg.Parameters[param.Key] = param.Value
-	}
-	return cfg
+	return s.ForRestore(c, ownerOf(s.Postgres.DataDir))
 }
 
 // reportProgress prints each new step, and how far it is every ten seconds, until stop is called.

@@ -335,7 +335,7 @@ func heldWAL(ctx context.Context, c *config.Config) string {
 	if dir == "" {
 		return "none in this node's file: recover a node that has one, if any is left"
 	}
-	h, err := pgmgr.ReadHeld(ctx, pgmgr.Config{BinDir: c.Postgres.BinDir, BinName: c.Postgres.BinName}, dir)
+	h, err := pgmgr.ReadHeld(ctx, c.Postgres.ForPrograms(), dir)
 	switch {
 	case err != nil && h.Sure == 0:
 		return fmt.Sprintf("cannot find out how much WAL %s has: %v", dir, err)
