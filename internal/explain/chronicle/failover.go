@@ -118,7 +118,9 @@ func (h History) explain(o *Outage) {
 // unwitnessed reports whether nothing tells a change of the primary from a switchover: both parties are down, and nobody else
 // has missed the former one.
 func (h History) unwitnessed(o Outage) bool {
-	down := func(name events.NodeName) bool { return !slices.Contains([]string{"", ErrNone.Error()}, h.Account(name).Silent) }
+	down := func(name events.NodeName) bool {
+		return !slices.Contains([]string{"", ErrNone.Error()}, h.Account(name).Silent)
+	}
 	return down(o.From) && down(o.To) && h.leaving(o).Phase == "" && !h.missedAt(o.From, o.Began) &&
 		!slices.ContainsFunc(h.Entries, func(e Entry) bool {
 			return e.Phase == fsm.Racing && e.Time.After(o.Began.Add(-skew)) && !e.Time.After(o.Ended)
