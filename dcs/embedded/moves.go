@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/hashicorp/raft"
 
@@ -25,17 +26,18 @@ func (s *Store) announceMove(ctx context.Context) {
 	if !s.hasMoved() {
 		return
 	}
-	var err error
+	var answers []string // the one that knows the reason need not be the last
 	for _, addr := range s.cfg.members() {
 		asking, cancel := context.WithTimeout(ctx, 3*helloMax)
-		_, err = s.peers.ask(asking, addr, request{Verb: verbChange, Change: &change{Add: s.cfg.SelfAddr}, Relay: true})
+		_, err := s.peers.ask(asking, addr, request{Verb: verbChange, Change: &change{Add: s.cfg.SelfAddr}, Relay: true})
 		cancel()
 		if err == nil {
 			return
 		}
+		answers = append(answers, addr+": "+err.Error())
 	}
 	s.quiet.warn("the store's cluster still has this node's former address; check raft.self_addr and raft.partner_addrs on all nodes",
-		"", "self_addr", s.cfg.SelfAddr, "err", err)
+		"", "self_addr", s.cfg.SelfAddr, "err", strings.Join(answers, "; "))
 }
 
 // whyNotMoved returns why the node at addr may not take the server's place, or "". It could have a copy of the server's directory,
