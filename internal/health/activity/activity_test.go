@@ -196,6 +196,28 @@ func TestUsersTextStaysTextInTheCommand(t *testing.T) {
 	s.top("")
 }
 
+func TestOnlyWhatHoldsVacuumBackIsEndedAfterHours(t *testing.T) {
+	s := start(t)
+	s.begin("harmless", "BEGIN; TABLE a")
+	s.begin("writer", "BEGIN; UPDATE a SET id = 2")
+	s.begin("reader", "BEGIN ISOLATION LEVEL REPEATABLE READ; TABLE a")
+	s.begin("xa", "BEGIN; INSERT INTO b DEFAULT VALUES; PREPARE TRANSACTION 'old'")
+	for _, culprit := range []string{`"writer"`, `"reader"`, "the prepared transaction"} {
+		sample, err := Read(t.Context(), s.admin, true)
+		s.must(err)
+		for _, one := range sample.Sessions {
+			one.Open += 3 * 3600
+		}
+		var top Top
+		top.Add(sample)
+		c := top.Summary("pg1", events.Ages{}).Causes[0]
+		s.says(c.Sentence, "holds vacuum back", culprit)
+		s.obey(c)
+		s.awaitNone("count(*) FROM pg_stat_activity WHERE application_name = '" + strings.Trim(culprit, `"`) + "'")
+	}
+	s.awaitNone("count(*) FROM pg_prepared_xacts")
+}
+
 func TestARoleAtItsOwnLimitIsNamed(t *testing.T) {
 	s := start(t)
 	s.run(s.admin, "ALTER ROLE shop CONNECTION LIMIT 2")
