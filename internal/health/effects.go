@@ -52,6 +52,9 @@ func (a *assessor) causeOf(p Problem) int {
 	case BackupUnknown:
 		return a.storeProblem()
 	case NotChecked:
+		if p.Subject == sessionsSubject {
+			return a.firstOf(p.Member, PostgresStalled, OutOfConnections)
+		}
 		return a.first(func(q Problem) bool {
 			return (q.Code == WALSendersExhausted || a.isAbsence(q)) && strings.Contains(p.Title, " login on "+string(q.Member)+",")
 		})

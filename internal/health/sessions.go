@@ -15,6 +15,8 @@ type Sessions struct {
 	Old *Session `json:"old,omitempty"`
 	// Connections is nil unless they are near their limit.
 	Connections *Connections `json:"connections,omitempty"`
+	// Unread is set if the agent has failed to read the sessions for a while.
+	Unread bool `json:"unread,omitempty"`
 }
 
 // Seconds is a length of time, as PostgreSQL measures it.
@@ -118,7 +120,7 @@ type Connections struct {
 
 func (c Connections) String() string {
 	if c.Used > c.Limit {
-		return fmt.Sprintf("%d of %[1]d, and %d reserved", c.Limit, c.Used-c.Limit)
+		return fmt.Sprintf("%d ordinary and %d reserved", c.Limit, c.Used-c.Limit)
 	}
 	return fmt.Sprintf("%d of %d", c.Used, c.Limit)
 }
@@ -134,6 +136,8 @@ type Clients struct {
 func (c Clients) String() string {
 	return fmt.Sprintf("%d are %s, of the role %q and the application %q", c.Count, c.State, c.Role, c.Application)
 }
+
+const sessionsSubject = "sessions"
 
 // Problems returns one for each of the troubles, the most urgent first.
 func (s Sessions) Problems(on events.NodeName) (all []Problem) {
@@ -160,6 +164,10 @@ func (s Sessions) Problems(on events.NodeName) (all []Problem) {
 	if s.Old != nil {
 		all = append(all, Problem{Code: OldTransaction, Title: fmt.Sprintf("A transaction on %s holds vacuum back, so tables grow.", on),
 			Cause: "it is that of " + s.Old.String(), Remedy: top + "its statement, and the command that ends it."})
+	}
+	if s.Unread {
+		all = append(all, Problem{Code: NotChecked, Subject: sessionsSubject, Title: fmt.Sprintf("The sessions on %s can't be read.", on),
+			Remedy: "A queue behind a lock would go unreported. The agent's log has the error, and " + top + "it too."})
 	}
 	for i := range all {
 		all[i].Member, all[i].Severity = on, Warning

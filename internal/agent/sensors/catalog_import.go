@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/health"
@@ -157,7 +159,7 @@ func askSource(ctx context.Context, conninfo, name, dataDir string) *slot {
 		}
 		cfg.Database, cfg.Password = database, p["password"] // the agent's PGPASSWORD is not for the source
 		var s slot
-		if results, err := ask(ctx, cfg, sql); err == nil && json.Unmarshal(results[0].Rows[0][0], &s) == nil {
+		if results, err := ask(ctx, pgconn.ConnectConfig, cfg, sql); err == nil && json.Unmarshal(results[0].Rows[0][0], &s) == nil {
 			return &s
 		}
 	}

@@ -22,9 +22,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
-// The code below reads from the server what the state machine has no need of: the troubles of its sessions, and on the primary the
-// state of an open import and the defaults of sessions that PgBouncer caches. It logs in by itself, and no decision depends on it.
-
 const (
 	// idleEvery is the time between probes, and openEvery that while an import is open.
 	idleEvery, openEvery = 4 * routines.Period, 2 * routines.Period
@@ -47,7 +44,8 @@ type Member interface {
 	Changed() <-chan struct{}
 }
 
-// Catalog probes the member's server while that is the primary, or a standby with clients.
+// Catalog probes the member's server while that is the primary, or a standby with clients. It reads the troubles of the sessions, and
+// on the primary the state of an open import and the defaults that PgBouncer caches. No decision depends on it.
 type Catalog struct {
 	// Postgres returns the member's current settings.
 	Postgres func() config.Postgres
@@ -64,17 +62,27 @@ type Catalog struct {
 }
 
 type catalogResult struct {
-	at       time.Time
-	open     *health.Import
+	at   time.Time
+	open *health.Import
+	// sampled is when the sessions were last read, or else when probing began.
+	sampled  time.Time
 	sessions health.Sessions
 }
 
 // Latest returns the open import or nil, and the troubles of the sessions. It never blocks.
 func (s *Catalog) Latest() (*health.Import, health.Sessions) {
-	if r := s.latest.Load(); r != nil && time.Since(r.at) < validFor {
-		return r.open, r.sessions
+	r := s.latest.Load()
+	if r == nil {
+		return nil, health.Sessions{}
 	}
-	return nil, health.Sessions{}
+	open, sessions := r.open, r.sessions
+	if time.Since(r.at) >= validFor {
+		open = nil
+	}
+	if time.Since(r.sampled) >= validFor {
+		sessions = health.Sessions{Unread: true}
+	}
+	return open, sessions
 }
 
 // Run probes until ctx ends: regularly, and at once after a start, a promotion or a reload of the server.
@@ -101,6 +109,7 @@ func (s *Catalog) Run(ctx context.Context, m Member) {
 			s.activity, due = activity.Watch{}, nil
 		case due == nil || pid != pg.PID || configured != state.Configuration.Done || led != leads:
 			pid, configured, led = pg.PID, state.Configuration.Done, leads
+			s.latest.CompareAndSwap(nil, &catalogResult{sampled: time.Now()})
 			if err := s.probe(ctx, leads); err == nil {
 				failures = 0
 			} else if failures++; failures == stallAfter {
@@ -137,7 +146,7 @@ func (s *Catalog) sweepPassword(ctx context.Context) {
 	if err != nil {
 		return
 	}
-	if results, err := ask(ctx, cfg, importSQL); err == nil && len(results[0].Rows) == 0 {
+	if results, err := ask(ctx, pgclient.ConnectPastLimit, cfg, importSQL); err == nil && len(results[0].Rows) == 0 {
 		_ = os.Remove(path) // it is tried again
 	}
 }
@@ -147,12 +156,13 @@ func (s *Catalog) probe(ctx context.Context, leads bool) error {
 	if err != nil {
 		return err
 	}
-	conn, err := login(ctx, cfg)
+	conn, err := login(ctx, pgclient.ConnectPastLimit, cfg)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = conn.Close(ctx) }() // the socket is closed either way
-	var found catalogResult
+	found := *s.latest.Load()
+	found.open = nil
 	if leads {
 		results, err := conn.Exec(ctx, defaultsSQL+importSQL).ReadAll()
 		if err != nil {
@@ -163,7 +173,7 @@ func (s *Catalog) probe(ctx context.Context, leads bool) error {
 	}
 	sample, err := activity.Read(ctx, conn, false)
 	if err == nil {
-		found.sessions = s.activity.Troubles(sample)
+		found.sampled, found.sessions = sample.At, s.activity.Troubles(sample)
 		s.Queue(found.sessions.Queue)
 	}
 	found.at = time.Now()
@@ -194,16 +204,18 @@ func (s *Catalog) local() (*pgconn.Config, error) {
 	return params.Config(pg.ConnectAddress.Host, host, "localhost")
 }
 
+type connector func(context.Context, *pgconn.Config) (*pgconn.PgConn, error)
+
 // login uses an application_name that lists of client sessions leave out.
-func login(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
+func login(ctx context.Context, connect connector, cfg *pgconn.Config) (*pgconn.PgConn, error) {
 	cfg.RuntimeParams = activity.Settings()
 	cfg.RuntimeParams["application_name"] = "Patroni restapi"
-	return pgclient.ConnectPastLimit(ctx, cfg)
+	return connect(ctx, cfg)
 }
 
 // ask runs statements in a session of their own.
-func ask(ctx context.Context, cfg *pgconn.Config, sql string) ([]*pgconn.Result, error) {
-	conn, err := login(ctx, cfg)
+func ask(ctx context.Context, connect connector, cfg *pgconn.Config, sql string) ([]*pgconn.Result, error) {
+	conn, err := login(ctx, connect, cfg)
 	if err != nil {
 		return nil, err
 	}

@@ -117,15 +117,20 @@ func (p Params) files() tlsconf.Libpq {
 }
 
 // ConnectPastLimit logs in. If max_connections is used up, it logs in as a walsender, which has a limit of its own and runs SQL
-// too. Only a role that may replicate gets in that way, and it can't use the extended protocol.
+// too. That is only for a superuser, and never takes the last free walsender from a standby. It can't use the extended protocol.
 func ConnectPastLimit(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, error) {
 	const tooManyConnections = "53300"
+	const mayBorrowSQL = `SELECT FROM pg_catalog.pg_stat_replication HAVING pg_catalog.current_setting('is_superuser')::bool
+		AND pg_catalog.count(*) < pg_catalog.current_setting('max_wal_senders')::int`
 	conn, err := pgconn.ConnectConfig(ctx, cfg)
 	if refusal, is := errors.AsType[*pgconn.PgError](err); is && refusal.Code == tooManyConnections {
 		cfg = cfg.Copy()
 		cfg.RuntimeParams["replication"] = "database"
 		if sender, err := pgconn.ConnectConfig(ctx, cfg); err == nil {
-			return sender, nil
+			if results, err := sender.Exec(ctx, mayBorrowSQL).ReadAll(); err == nil && len(results[0].Rows) > 0 {
+				return sender, nil
+			}
+			_ = sender.Close(ctx) // the socket is closed either way
 		}
 	}
 	return conn, err

@@ -51,11 +51,16 @@ func (s *server) must(err error) {
 	}
 }
 
-func (s *server) login(user, application string) *pgconn.PgConn {
+func (s *server) config(user, application string) *pgconn.Config {
 	s.Helper()
 	cfg, err := pgclient.Params{"host": s.socket, "port": "5432", "dbname": "postgres", "user": user, "application_name": application}.Config()
 	s.must(err)
-	conn, err := pgclient.ConnectPastLimit(s.Context(), cfg)
+	return cfg
+}
+
+func (s *server) login(user, application string) *pgconn.PgConn {
+	s.Helper()
+	conn, err := pgclient.ConnectPastLimit(s.Context(), s.config(user, application))
 	s.must(err)
 	s.Cleanup(func() { _ = conn.Conn().Close() })
 	return conn
@@ -173,6 +178,47 @@ func TestTheCommandSparesALaterTransactionOfTheSameProcess(t *testing.T) {
 	}
 }
 
+func TestASessionsLockIsEndedOnlyWhileItHoldsOthersUp(t *testing.T) {
+	s := start(t)
+	pooled, inTransaction := s.login("shop", "pool"), s.login("shop", "pool")
+	s.run(pooled, "SELECT pg_advisory_lock_shared(1)")
+	s.run(inTransaction, "BEGIN; SELECT pg_advisory_xact_lock_shared(1)")
+	for range fewByDesign + 1 {
+		s.begin("web", "SELECT pg_advisory_xact_lock(1)")
+	}
+	c := s.top(health.LockQueue).Causes[0]
+	s.run(inTransaction, "COMMIT")
+	s.run(inTransaction, "BEGIN")
+	if ended := s.obey(c); ended != fmt.Sprint(pooled.PID()) {
+		t.Errorf("%s has ended %q", c.SQL, ended)
+	}
+	s.run(inTransaction, "COMMIT; SELECT pg_advisory_lock(2)")
+	for range fewByDesign + 1 {
+		s.begin("web", "SELECT pg_advisory_xact_lock(2)")
+	}
+	c = s.top(health.LockQueue).Causes[0]
+	s.run(inTransaction, "SELECT pg_advisory_unlock(2), pg_advisory_lock(3)")
+	if ended := s.obey(c); ended != "" {
+		t.Errorf("%s has ended %s", c.SQL, ended)
+	}
+}
+
+func TestTheLastWALSenderIsLeftToAStandby(t *testing.T) {
+	s := start(t)
+	in := 1
+	for ; in < 100; in++ {
+		conn, err := pgclient.ConnectPastLimit(t.Context(), s.config("postgres", "psql"))
+		if err != nil {
+			s.says(err.Error(), "too many clients")
+			break
+		}
+		t.Cleanup(func() { _ = conn.Conn().Close() })
+	}
+	if senders := s.run(s.admin, "SHOW max_wal_senders"); fmt.Sprint(in-23+1) != senders {
+		t.Errorf("%d sessions got in, with 23 connections and %s senders", in, senders)
+	}
+}
+
 func TestUsersTextStaysTextInTheCommand(t *testing.T) {
 	s := start(t)
 	const name = "it's $(exit 1) `x` \"!\\ \x1b[2J\n é😀"
@@ -191,7 +237,7 @@ func TestUsersTextStaysTextInTheCommand(t *testing.T) {
 	}
 	s.admin = s.login("postgres", "regent top") // past the limit
 	c = s.top(health.ConnectionsNearLimit).Causes[0]
-	s.says(c.Sentence, "20 of 20, and 3 reserved connections", `19 are idle, of the role "postgres" and the application "it's $HOME"`)
+	s.says(c.Sentence, "20 ordinary and 3 reserved connections", `19 are idle, of the role "postgres" and the application "it's $HOME"`)
 	s.obey(c)
 	s.top("")
 }

@@ -131,19 +131,30 @@ func (c *Cause) endQueue(q Queue) {
 		"AND wait_event_type = 'Lock'", head.PID, head.Began)
 }
 
+// blockingSQL finds the sessions whose advisory locks, which outlast transactions, hold somebody up.
+const blockingSQL = "SELECT h.pid FROM pg_locks h JOIN pg_locks w USING (locktype, database, classid, objid, objsubid) " +
+	"WHERE h.granted AND NOT w.granted"
+
 // end advises on ending the sessions. The SQL spares a later transaction, to which a pool may have given the same process.
 func (c *Cause) end(sessions ...*Session) {
-	var pids []string
-	column, began := "xact_start", ""
+	var inTransaction, outside, guards []string
+	var began string
 	for _, one := range sessions {
-		if one.Prepared != "" || one.Kind == "startup" || one.Commits() {
-			continue
+		switch {
+		case one.Prepared != "" || one.Kind == "startup" || one.Commits():
+		case one.Open == 0:
+			outside = append(outside, strconv.Itoa(one.PID))
+		default:
+			inTransaction, began = append(inTransaction, strconv.Itoa(one.PID)), max(began, one.Began)
 		}
-		if one.Open == 0 { // its lock outlasts its transactions
-			column = "backend_start"
-		}
-		pids, began = append(pids, strconv.Itoa(one.PID)), max(began, one.Began)
 	}
+	if inTransaction != nil {
+		guards = append(guards, fmt.Sprintf("pid IN (%s) AND xact_start <= '%s'", strings.Join(inTransaction, ", "), began))
+	}
+	if outside != nil {
+		guards = append(guards, fmt.Sprintf("pid IN (%s) AND pid IN (%s)", strings.Join(outside, ", "), blockingSQL))
+	}
+	pids := slices.Concat(inTransaction, outside)
 	switch one := sessions[0]; {
 	case one.Prepared != "":
 		c.Advice = "Its transaction manager should finish it. If that is gone, and has committed no other part of it, discard it:"
@@ -155,7 +166,7 @@ func (c *Cause) end(sessions ...*Session) {
 		if len(pids) > 1 {
 			c.Advice = fmt.Sprintf("To end these %d sessions, which rolls back what they have not committed:", len(pids))
 		}
-		c.SQL = fmt.Sprintf("%s pid IN (%s) AND %s <= '%s'", terminate, strings.Join(pids, ", "), column, began)
+		c.SQL = terminate + " " + strings.Join(guards, " OR ")
 	}
 	if c.SQL != "" && len(pids) < len(sessions) {
 		c.Advice = "Run `regent top` again afterwards, for the other holders. " + c.Advice

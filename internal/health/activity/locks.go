@@ -156,20 +156,10 @@ func (s Sample) Queues() (all []Queue) {
 func queueOf(root *Tree) Queue {
 	waiters := root.Waiters()
 	q := Queue{Tree: root, routine: len(waiters) <= fewByDesign, summary: health.Queue{Waiting: len(waiters), Holder: root.Session.Session}}
-	var forRows []health.Seconds
 	for _, w := range waiters {
-		if w.Awaits.Type == "transactionid" || w.Awaits.Type == "tuple" {
-			forRows = append(forRows, w.Since)
-		}
 		q.summary.For = max(q.summary.For, w.Awaits.For)
 		byDesign := w.Awaits.Type == "advisory" || w.Awaits.Type == "virtualxid" || w.Kind == "autovacuum worker" || w.Kind == "startup"
 		q.routine = q.routine && byDesign
-	}
-	// The wait for a row begins anew with each holder. So in a crowd, the age of the usual statement shows how long it has waited.
-	if len(forRows) > fewByDesign && q.summary.For.Duration() < longQueue {
-		if usual := slices.Sorted(slices.Values(forRows))[len(forRows)/2]; usual > 2*q.summary.For {
-			q.summary.For, q.summary.Moves = usual, true
-		}
 	}
 	seen := map[*Session]bool{root.Session: true}
 	for _, first := range root.Blocks {

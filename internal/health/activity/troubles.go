@@ -23,6 +23,8 @@ type Watch struct {
 	last time.Time
 	// holders has those that held up others in the last sample.
 	holders map[string]holder
+	// waiting has since when each waiter of the last sample has waited, in every sample of its statement.
+	waiting map[string]time.Time
 }
 
 type holder struct {
@@ -30,12 +32,25 @@ type holder struct {
 	queued, tookOver time.Time
 }
 
-// see takes the next sample, and returns its queues. It knows the age of a queue whose sessions time out and try again.
+// see takes the next sample, and returns its queues. It knows the age of a queue whose sessions time out and try again,
+// and of one for a row, where PostgreSQL restarts the wait with each holder.
 func (w *Watch) see(s Sample) []Queue {
 	const inexact, settles = 500 * time.Millisecond, 3 * time.Second
-	queues, holders := s.Queues(), map[string]holder{}
+	queues, holders, waiting := s.Queues(), map[string]holder{}, map[string]time.Time{}
 	for i, q := range queues {
+		var starts []time.Time
+		for _, one := range q.Waiters() {
+			since, seen := w.waiting[one.key()]
+			if !seen || one.Since.Duration() < s.At.Sub(w.last) {
+				since = s.At.Add(-one.Awaits.For.Duration())
+			}
+			waiting[one.key()], starts = since, append(starts, since)
+		}
+		slices.SortFunc(starts, time.Time.Compare)
 		began := s.At.Add(-q.summary.For.Duration())
+		if len(starts) > fewByDesign && starts[fewByDesign].Before(began) { // a few may have waited twice by chance
+			began = starts[fewByDesign]
+		}
 		h, seen := w.holders[q.key()]
 		if !seen && began.Add(inexact).Before(w.last) {
 			h.tookOver = s.At
@@ -47,9 +62,9 @@ func (w *Watch) see(s Sample) []Queue {
 			holders[one.key()] = h
 		}
 		queues[i].summary.For = health.Seconds(s.At.Sub(h.queued).Seconds())
-		queues[i].summary.Moves = q.summary.Moves || s.At.Sub(h.tookOver) < settles
+		queues[i].summary.Moves = s.At.Sub(h.tookOver) < settles
 	}
-	w.last, w.holders = s.At, holders
+	w.last, w.holders, w.waiting = s.At, holders, waiting
 	return queues
 }
 

@@ -35,7 +35,8 @@ func TestOnlyALastingQueueIsATrouble(t *testing.T) {
 		"a long wait":            {queueAt(0, 1, 1, "relation", 2), queueAt(10, 1, 1, "relation", 12), "A session waits for a lock on a"},
 		"waits that time out":    {queueAt(0, 1, 3, "relation", 2), queueAt(10, 1, 3, "relation", 1), "for 12s now. Cause: it is held by"},
 		"a convoy":               {queueAt(0, 1, 50, "tuple", 8), queueAt(10, 2, 50, "tuple", 15), "hold it in turn"},
-		"a hot row":              {queueAt(0, 1, 0, "", 0), hotRow, "29 sessions wait for a lock on a, for 25s now. Cause: they compete"},
+		"a hot row":              {queueAt(0, 1, 29, "tuple", 1), hotRow, "29 sessions wait for a lock on a, for 11s now. Cause: they compete"},
+		"long statements":        {queueAt(0, 1, 0, "", 0), hotRow, ""},
 		"a new holder":           {queueAt(0, 1, 50, "tuple", 1), queueAt(30, 2, 50, "tuple", 15), "it is held by process 2"},
 		"a worker in reserve":    {queueAt(0, 1, 2, "advisory", 50), queueAt(10, 1, 2, "advisory", 60), ""},
 		"a concurrent index":     {queueAt(0, 1, 1, "virtualxid", 50), queueAt(10, 1, 1, "virtualxid", 60), ""},
@@ -83,7 +84,7 @@ func TestTheCommandEndsOnlyWhatItSafelyCan(t *testing.T) {
 	}{
 		"a commit that waits": {5, func(s *Session) { s.Wait, s.Since = "IPC:SyncRep", 20 }, events.Ages{}, "End no session", ""},
 		"replay":              {5, func(s *Session) { s.Kind = "startup" }, events.Ages{}, "On the primary", ""},
-		"a session's lock":    {5, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1) AND backend_start <="},
+		"a session's lock":    {5, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1) AND pid IN (SELECT"},
 		"wraparound first":    {5, func(*Session) {}, wrapping, "vacuumdb", "pid IN (1) AND xact_start <="},
 		"merely forgotten":    {0, func(s *Session) { s.Since = 30 }, events.Ages{}, "To end it", "pid IN (1)"},
 		"an advisory lock":    {-1, func(s *Session) { s.Open = 0 }, events.Ages{}, "To end it", "pid IN (1)"},
