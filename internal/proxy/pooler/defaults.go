@@ -66,6 +66,7 @@ func (s *sidecar) refresh(ctx context.Context, leader *link.Notice) error {
 		return nil
 	})
 	if err != nil {
+		s.loaded = ""
 		return err
 	}
 	s.Log.Info("the pools have forgotten the settings that they had cached")

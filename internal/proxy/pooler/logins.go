@@ -3,6 +3,7 @@ package pooler
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -49,7 +50,8 @@ func (c *console) awaitLogins(ctx context.Context, limit time.Duration) {
 }
 
 // betweenLogins runs commands while PgBouncer is not logging in. Meanwhile each pool that has a connection counts as full, so that
-// no login begins. It keeps using the connections that it has.
+// no login begins. It keeps using the connections that it has. After an error the pools may still be that small, so the caller must
+// reload.
 func (c *console) betweenLogins(ctx context.Context, commands func() error) error {
 	retry, size := c.setting(ctx, loginRetry), c.setting(ctx, poolSize)
 	if retry == "" || size == "" || c.set(ctx, loginRetry, shortRetry) != nil {
@@ -58,8 +60,16 @@ func (c *console) betweenLogins(ctx context.Context, commands func() error) erro
 	_ = c.set(ctx, poolSize, "1") // without it, a login is seldom cut short
 	c.awaitLogins(ctx, loginWithin)
 	err := commands()
-	if ctx = context.WithoutCancel(ctx); c.setting(ctx, loginRetry) == shortRetry {
-		return cmp.Or(err, c.set(ctx, poolSize, size), c.set(ctx, loginRetry, retry))
+	ctx = context.WithoutCancel(ctx)
+	switch c.setting(ctx, loginRetry) {
+	case "":
+		return cmp.Or(err, errors.New("PgBouncer has stopped answering"))
+	case shortRetry:
+		if failed := c.set(ctx, poolSize, size); failed != nil { // the mark must stay
+			return cmp.Or(err, failed)
+		}
+		return cmp.Or(err, c.set(ctx, loginRetry, retry))
+	default:
+		return err
 	}
-	return err
 }
