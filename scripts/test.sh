@@ -39,10 +39,9 @@ export KUBECONFIG=/dev/null
 
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
-readonly GATE=(setup build architecture generated lint unit pure compatibility race keeper postgres
-	failures disturbances switchover cutover commands archive releases synchronous)
+readonly GATE=(setup build architecture generated lint unit compatibility long keeper postgres failures clusters)
 # scripts/test-all.sh runs the tests of these, in parts.
-readonly BEYOND_THE_GATE=(mutants consumer migration production live versions)
+readonly BEYOND_THE_GATE=(pure race mutants consumer migration production live versions)
 readonly CHECK=(vet architecture changed)
 readonly LOGS=bin/test
 started=$SECONDS
@@ -254,7 +253,8 @@ section_mutants() { go run ./scripts/mutants -sample; }
 # and not again without it.
 readonly RACED=(./dcs/embedded ./internal/agent)
 # The long tests of these packages need no server and no real time.
-readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree ./pgmgr ./pgmgr/{internal/...,restore,upgrade})
+readonly PURE=(./fsm/... ./dcs/embedded/kv ./internal/config ./internal/config/yamltree ./pgmgr ./pgmgr/{internal/...,restore,upgrade}
+	./internal/provision/apply)
 # skips says how a skipped test is treated.
 skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo report; fi; }
 
@@ -262,9 +262,10 @@ skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo rep
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
 
 # The short tests that no other section of the gate covers: under the race detector where there is concurrency.
+# That of chaos/e2e belongs to cluster tests, which are not short.
 section_unit() {
 	local -a raced plain
-	mapfile -t raced < <(concurrent | except "${RACED[@]}")
+	mapfile -t raced < <(concurrent | except "${RACED[@]}" ./chaos/e2e/...)
 	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
 	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
 	# The race detector lets each of the many binaries sleep for a second at its end.
@@ -272,7 +273,7 @@ section_unit() {
 	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
 section_pure() {
-	WRAPPER="env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" -skip "^(${REGENT_TEST_ENUMERATIONS:-})\$" "${PURE[@]}"
+	WRAPPER="nice -n 19 env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" -skip "^(${REGENT_TEST_ENUMERATIONS:-})\$" "${PURE[@]}"
 	# The section race plays only a sample of these.
 	if [[ -n "${REGENT_TEST_ALL:-}" ]]; then tests "$(skips)" -count=1 -timeout "$TIMEOUT" -run BrokenLink ./dcs/embedded; fi
 }
@@ -318,38 +319,51 @@ alone() { tests "$(skips)" -p 1 -count=1 -timeout "$TIMEOUT" "$@"; }
 section_compatibility() { alone ./chaos/e2e/surface; }
 # Both packages mostly wait, and only one runs PostgreSQL, so they run side by side once both are compiled.
 section_race() {
-	CGO_ENABLED=1 go test -vet=off -race -c -o /dev/null "${RACED[@]}"
+	CGO_ENABLED=1 go list -race -export -test "${RACED[@]}" >/dev/null
 	CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}"
+}
+# The section pure gets the CPU time that the section race leaves.
+section_long() {
+	local code=0
+	go list -export -test "${PURE[@]}" >/dev/null
+	section_pure &
+	section_race || code=1
+	wait $! && return "$code"
 }
 section_keeper() { alone ./pgmgr/keeper; }
 section_postgres() { alone ./pgmgr/servertest ./internal/provision/catalog ./internal/health/activity; }
 
-# clusters runs the named tests, one cluster at a time. In CI each of them must run.
-clusters() { # clusters PACKAGE TEST…
-	local package=$1 name
-	shift
-	for name; do
-		if ! grep -q "^func $name(" "$package"/*_test.go; then # go test would pass
-			echo "$package has no test $name" >&2
+# clusters runs the named tests of each package, one at a time, in AT_ONCE packages at a time. In CI each of them must run.
+clusters() { # clusters ./PACKAGE TEST… [./PACKAGE TEST…]…
+	local word names=
+	local -a packages=()
+	for word; do
+		if [[ $word == ./* ]]; then
+			packages+=("$word")
+		elif grep -q "^func $word(" "${packages[-1]}"/*_test.go; then
+			names+="|$word"
+		else # go test would pass
+			echo "${packages[-1]} has no test $word" >&2
 			return 1
 		fi
 	done
-	SKIPS_IN_CI=named alone -parallel 1 -run "^($(tr ' ' '|' <<<"$*"))\$" "$package"
+	if [[ -n ${AT_ONCE:-} ]]; then go list -export -test "${packages[@]}" >/dev/null; fi # no compiler runs beside a cluster
+	SKIPS_IN_CI=named alone -p "${AT_ONCE:-1}" -parallel 1 -run "^(${names#|})\$" "${packages[@]}"
 }
 
-section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul}; }
-section_disturbances() { clusters ./chaos/live TestTheDisturbancesOnEtcd; }
-section_switchover() { clusters ./internal/agent/livetest TestASwitchoverWithAStuckWalsenderLosesNothing; }
-section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
-section_cutover() { clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing; }
-# Commands that can lose data, and that no other section runs.
-section_commands() {
-	clusters ./chaos/e2e/cli TestAnOperatorsSession TestTheLeaseOfADeadLeaderIsEnded TestTwoClustersChangeRoles
+# The failure table's watcher needs a core for itself.
+section_failures() { clusters ./chaos/live TestTheFailureTableOn{Etcd,Raft,Consul} TestTheDisturbancesOnEtcd; }
+# The commands that can lose data, the archive, a switchover, the latest release, and synchronous mode. These mostly wait.
+section_clusters() {
+	AT_ONCE=2 clusters ./chaos/e2e/cli TestRestoreToAMomentAndBack TestPgUpgradeChecksAsksAndLosesNothing TestAnOperatorsSession \
+		TestTheLeaseOfADeadLeaderIsEnded TestTwoClustersChangeRoles \
+		./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap \
+		./internal/agent/livetest TestASwitchoverWithAStuckWalsenderLosesNothing \
+		./chaos/e2e/interop TestNeighbouringReleasesShareACluster \
+		./chaos/e2e/synchronous TestAReplacedPrimaryStopsServing
 }
-section_archive() { clusters ./chaos/e2e/archive TestNoChangeOfThePrimaryLeavesAGap; }
+section_production() { clusters ./chaos/live TestTheShortProductionProfileOnRaft; }
 section_consumer() { clusters ./chaos/e2e/interop TestAConsumerMissesNoChange; }
-section_releases() { clusters ./chaos/e2e/interop TestNeighbouringReleasesShareACluster; }
-section_synchronous() { clusters ./chaos/e2e/synchronous TestAReplacedPrimaryStopsServing; }
 section_migration() { clusters ./chaos/e2e/stores TestAMoveBetweenStoresUnderAWriter; }
 
 # How many packages the section live runs at a time under --stress, and how long each may take.
@@ -450,7 +464,7 @@ run_section() {
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
 	cp "$OUTPUT" "$REGENT_TEST_KEEP/$section.log"
-	if [[ " ${GATE[*]} ${CHECK[*]} mutants consumer migration production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
+	if [[ " ${GATE[*]} ${CHECK[*]} pure race mutants consumer migration production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
 	summarize
 	printf '\nFAILED: %s (%d s)\n' "$section" $((SECONDS - started))
 	exit 1

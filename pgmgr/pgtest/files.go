@@ -160,8 +160,12 @@ func dataTemplate(t testing.TB) string {
 		return template
 	}
 	making := template + ".making"
+	segments := "--wal-segsize=2" // writing and copying empty segments is a fifth of the tests' work
+	if testset.All() {
+		segments = "--wal-segsize=16"
+	}
 	if out, err := run(filepath.Join(bin, "initdb"), "-D", making, "-U", "postgres", "-A", "trust",
-		"-E", "UTF8", "--locale=C", "--no-sync", "--data-checksums"); err != nil {
+		"-E", "UTF8", "--locale=C", "--no-sync", "--data-checksums", segments); err != nil {
 		t.Fatalf("initdb: %v\n%s", err, out)
 	}
 	conf, err := os.OpenFile(filepath.Join(making, "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)

@@ -26,11 +26,7 @@ func TestWALThatThePrimaryHasRemovedIsMissed(t *testing.T) {
 		t.Errorf("WAL counts as gone while it streams: %+v", d)
 	}
 	b.stop()
-	for range 12 { // more than wal_keep_size, which is 128MB at least
-		a.insert(10)
-		a.sql("SELECT pg_switch_wal()")
-		a.sql("CHECKPOINT")
-	}
+	a.outgrowWALKeepSize()
 	b.startReplica(a)
 	b.eventually("misses the WAL", func() error {
 		if d := b.wantVerdict(a, events.VerdictFollow); !d.Gone {
@@ -38,6 +34,15 @@ func TestWALThatThePrimaryHasRemovedIsMissed(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// outgrowWALKeepSize makes the server remove its present WAL. It keeps 128MB at least.
+func (n *node) outgrowWALKeepSize() {
+	for range 2 {
+		n.sql(`DO $$ BEGIN FOR i IN 1..96 * 1024 * 1024 / pg_size_bytes(current_setting('wal_segment_size')) LOOP
+			PERFORM pg_create_restore_point('p'), pg_switch_wal(); END LOOP; END $$`)
+		n.sql("CHECKPOINT")
+	}
 }
 
 func TestASlotThatWasGivenUpIsSeen(t *testing.T) {
@@ -51,11 +56,7 @@ func TestASlotThatWasGivenUpIsSeen(t *testing.T) {
 	if s := a.observe().Slots; len(s) != 1 || s[0].Lost {
 		t.Fatalf("slots %+v, want one that is good", s)
 	}
-	for range 12 {
-		a.insert(10)
-		a.sql("SELECT pg_switch_wal()")
-	}
-	a.sql("CHECKPOINT")
+	a.outgrowWALKeepSize()
 	if s := a.observe().Slots; len(s) != 1 || !s[0].Lost {
 		t.Errorf("slots %+v, want one that is lost", s)
 	}

@@ -79,9 +79,15 @@ type machine struct {
 
 const appHost = "10.0.0.20"
 
+// underRace are the short tests. All others work on several hosts at once in the same way.
+var underRace = regexp.MustCompile(`^Test(AHostThatIsDown|ARotationStops|APatchDayIsResumed|BackupsMoveOnly|ADeadMemberIsShutOut|WhatWasChanged)`)
+
 // inWorld plans three members and an application's host. Time is simulated.
 func inWorld(t *testing.T, play func(*world)) {
 	t.Helper()
+	if testing.Short() && !underRace.MatchString(t.Name()) {
+		t.Skip("takes seconds under the race detector; run without -short")
+	}
 	dir := filepath.Join(t.TempDir(), "shop")
 	synctest.Test(t, func(t *testing.T) { play(newWorld(t, dir)) })
 }
