@@ -151,16 +151,18 @@ func arrows() []arrow {
 			who: []string{"cmd/regent/..."},
 			may: []string{
 				"std", "github.com/spf13/cobra", "internal/base/buildinfo", "internal/agent/daemon", "internal/cli/...",
-				"internal/sandbox/demo", "internal/sandbox",
+				"internal/client/session", "internal/sandbox/demo", "internal/sandbox",
 			},
 			reason: "cmd/regent is main and cobra commands; what a command does belongs in daemon or cli",
 		},
 		{
-			who: []string{"internal/agent/...", "internal/proxy/..."}, linked: true, never: []string{"internal/cli/..."},
-			reason: "the agent doesn't depend on the command line; what both need belongs below internal/client",
+			who: []string{"..."}, except: []string{"internal/cli/...", "cmd/..."}, never: []string{"internal/cli/...", "github.com/spf13/..."},
+			reason: "the command line only parses and prints; what others need of it belongs below internal/client",
 		},
 		{
-			who:    []string{"internal/cli/...", "internal/provision/...", "internal/backup", "internal/dbimport", "internal/health/..."},
+			who: []string{
+				"internal/cli/...", "internal/client/...", "internal/provision/...", "internal/backup", "internal/dbimport", "internal/health/...",
+			},
 			linked: true, never: []string{"internal/agent/...", "internal/proxy/..."},
 			reason: "the commands reach an agent through the DCS and the REST API only; what both need belongs below internal/client",
 		},

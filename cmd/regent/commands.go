@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/agent/daemon"
+	"github.com/pgregent/regent/internal/cli"
 	"github.com/pgregent/regent/internal/cli/configfile"
-	"github.com/pgregent/regent/internal/cli/rolling"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func agentCommand(app *session.App, name string) *cobra.Command {
@@ -147,7 +147,7 @@ func upgradeCommand(app *session.App) *cobra.Command {
 			return daemon.RequestUpgrade(cmd.Context(), configPath(cmd, args), cmd.OutOrStdout())
 		},
 	}
-	rolling.AddUpgrade(app, cmd)
+	cli.AddUpgrade(app, cmd)
 	return cmd
 }
 

@@ -8,7 +8,7 @@ import (
 	"github.com/kballard/go-shellquote"
 
 	"github.com/pgregent/regent/internal/cli"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func TestExamplesAreCallsThatTheirCommandsTake(t *testing.T) {

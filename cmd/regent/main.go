@@ -10,7 +10,7 @@ import (
 	"github.com/pgregent/regent/internal/agent/daemon"
 	"github.com/pgregent/regent/internal/base/buildinfo"
 	"github.com/pgregent/regent/internal/cli"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // linkedVersion is set by the linker, or empty.

@@ -13,21 +13,47 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
 
+// Options say what `regent backup` is to do. The zero value makes one backup.
+type Options struct {
+	// First, Overdue and Schedule make backups only when they are needed. Full rules out a differential one.
+	First, Overdue, Full bool
+	Schedule             cron.Schedule
+	// Record, List and Verify make no backup. JSON is for List, and Due for Verify.
+	Record, List, Verify, JSON, Due bool
+	// Set is the label of the backup to verify, or empty for the latest.
+	Set string
+}
+
+// reads reports whether the repository is only read.
+func (o Options) reads() bool { return o.List || o.Verify }
+
+// Run does what the options say, on this host.
+func Run(ctx context.Context, a *session.App, o Options) error {
+	j := job{Options: o, app: a, poll: time.Second, recordWithin: time.Minute}
+	if o.Record {
+		return j.recordOther(ctx)
+	}
+	switch err := j.prepare(); {
+	case err != nil:
+		return err
+	case o.List:
+		return j.list(ctx)
+	case o.Verify:
+		return j.verify(ctx)
+	}
+	return j.run(ctx)
+}
+
 // job is one invocation.
 type job struct {
-	app                       *session.App
-	first, overdue, full, due bool
-	// set is the label of the backup to verify, or empty for the latest.
-	set string
-	// reads is set if no backup is to be made.
-	reads    bool
-	schedule cron.Schedule // nil without --schedule
+	Options
+	app *session.App
 	// poll is the pause between tries. recordWithin is how long the store may take to accept the result.
 	poll, recordWithin time.Duration
 	config             *config.Config
@@ -39,11 +65,11 @@ type job struct {
 
 func (j *job) run(ctx context.Context) error {
 	defer j.sweep() // last, because that disk may hang
-	if j.schedule != nil {
+	if j.Schedule != nil {
 		j.keepSchedule(ctx)
 		return nil
 	}
-	if j.first {
+	if j.First {
 		if err := j.awaitCluster(ctx); err != nil {
 			return err
 		}
@@ -123,7 +149,7 @@ func (j *job) load() error {
 		return err
 	case c.Postgres.DataDir == "":
 		return session.Fail("A backup needs the configuration of a member on this host, with postgresql.data_dir: name its file")
-	case c.Regent.Backup.Command == "" && !j.reads:
+	case c.Regent.Backup.Command == "" && !j.reads():
 		return session.Fail("No backup was made: %s has no regent.backup.command", c.Source)
 	}
 	j.config = c
@@ -191,8 +217,8 @@ func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
 	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
 		return false
 	}
-	return last.Of(c.ClusterView) && (j.first || j.overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
-		j.schedule != nil && j.schedule.Next(last.Ended).After(time.Now()))
+	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
+		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now()))
 }
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
@@ -213,7 +239,7 @@ func (j *job) needless(c session.Cluster, unread error) (bool, error) {
 // failEarly is for a failure before the role is known. Only the leader records it, since a standby owes no backup.
 func (j *job) failEarly(ctx context.Context, cause error) error {
 	c, err := j.view(ctx)
-	if err != nil || c.Leader.Name != j.config.Name || c.StandbyCluster() || j.overdue {
+	if err != nil || c.Leader.Name != j.config.Name || c.StandbyCluster() || j.Overdue {
 		return session.Fail("No backup was made: %s", j.scrubbed(cause.Error()))
 	}
 	return j.fail(ctx, health.BackupRun{Member: j.config.Name, System: c.Initialize.SystemID}, cause)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/pgmgr/restore"
@@ -26,7 +26,7 @@ const (
 func (j *job) catalog(ctx context.Context) (*restore.Catalog, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookWithin)
 	defer cancel()
-	return restore.ReadCatalog(ctx, cutover.LocalServer(ctx, j.config), j.app.Env.Log)
+	return restore.ReadCatalog(ctx, LocalServer(ctx, j.config), j.app.Env.Log)
 }
 
 // known merges the store's record with this host's.
@@ -37,7 +37,7 @@ func (j *job) known(c session.Cluster) health.BackupRecord {
 // chooseType returns the value of REGENT_BACKUP_TYPE.
 func (j *job) chooseType(ctx context.Context, c session.Cluster) string {
 	days := j.config.Regent.Backup.FullOn
-	if j.full || days.IsZero() {
+	if j.Full || days.IsZero() {
 		return "full"
 	}
 	why, known, due := "only pgBackRest can be asked for the last one", j.known(c), days.Last(time.Now())
@@ -146,7 +146,7 @@ func (j *job) restorable(
 			r.Partial++
 		}
 	}
-	if j.reads && r.Full == 0 && known.Good.System == r.System {
+	if j.reads() && r.Full == 0 && known.Good.System == r.System {
 		err = errors.New("the cluster has made a backup, and this host's repository has none: check that its share is mounted")
 	}
 	if catalog.Partial != nil {
@@ -157,7 +157,7 @@ func (j *job) restorable(
 
 // trusted returns what a look may build on. --list builds on nothing.
 func (j *job) trusted(last health.Restorable) (before restore.Reach) {
-	if !j.reads {
+	if !j.reads() {
 		before.Mark = last.Mark
 		for _, p := range last.Periods {
 			before.Periods = append(before.Periods, restore.Period(p))

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -94,7 +94,7 @@ func (j *job) prepare() error {
 	if err := j.load(); err != nil {
 		return err
 	}
-	return cutover.BecomeOwner(j.config.Postgres.DataDir, "")
+	return BecomeOwner(j.config.Postgres.DataDir, "")
 }
 
 // lock waits for any other `regent backup` of this member.

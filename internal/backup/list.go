@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
@@ -45,7 +45,7 @@ type listedBackup struct {
 }
 
 // list asks the repository, and records the answer, so that the page and the metrics show the same.
-func (j *job) list(ctx context.Context, format string) error {
+func (j *job) list(ctx context.Context) error {
 	j.recordWithin = interruptedWithin
 	c, unread := j.view(ctx)
 	if unread != nil {
@@ -62,7 +62,7 @@ func (j *job) list(ctx context.Context, format string) error {
 		l.Restorable = &r
 		_ = j.recordRestorable(ctx, r) // it has warned
 	}
-	if format == "json" {
+	if j.JSON {
 		text, _ := json.MarshalIndent(l, "", "  ") // it has only plain values
 		j.app.Printf("%s\n", text)
 	} else {

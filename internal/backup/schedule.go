@@ -8,7 +8,7 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // These are the pauses of --schedule.
@@ -22,8 +22,8 @@ const (
 	lookEvery = time.Hour
 )
 
-// parseSchedule reads the five fields of a crontab's line, in UTC.
-func parseSchedule(text string) (cron.Schedule, error) {
+// ParseSchedule reads the five fields of a crontab's line, in UTC.
+func ParseSchedule(text string) (cron.Schedule, error) {
 	if len(strings.Fields(text)) != 5 {
 		return nil, errors.New("it needs five fields: minute, hour, day of month, month and day of week")
 	}
@@ -69,7 +69,7 @@ func (j *job) scheduled(ctx context.Context) (status string, primary, due bool, 
 		return "This member is a standby. Backups are made on the primary.", false, false, err
 	}
 	if last := j.lastGood(c); j.suffices(last, c) {
-		return "The next backup is due at " + j.schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), true, false, nil
+		return "The next backup is due at " + j.Schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), true, false, nil
 	}
 	return "A backup is due.", true, true, nil
 }

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/cli/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/pgmgr/restore"
@@ -46,7 +46,7 @@ var damagedBackup = regexp.MustCompile(strings.Join([]string{
 
 // verify runs `regent restore --verify` in regent.backup.verify_in, and records the result.
 func (j *job) verify(ctx context.Context) error {
-	if j.config.Regent.Backup.VerifyIn == "" && j.due {
+	if j.config.Regent.Backup.VerifyIn == "" && j.Due {
 		j.app.Println("No verification is due: this member has no regent.backup.verify_in.")
 		return nil
 	} else if j.config.Regent.Backup.VerifyIn == "" {
@@ -55,14 +55,14 @@ func (j *job) verify(ctx context.Context) error {
 	}
 	space, err := openWorkspace(j.config.Regent.RunDir)
 	switch {
-	case errors.Is(err, errBusy) && j.due:
+	case errors.Is(err, errBusy) && j.Due:
 		j.app.Println("A verification is still running on this host.")
 		return nil
 	case err != nil:
 		return session.Fail("Nothing was verified: %v", err)
 	}
 	defer space.close()
-	if j.due {
+	if j.Due {
 		if why, err := j.claim(ctx); err != nil {
 			return session.Fail("Nothing was verified: %s", j.scrubbed(err.Error()))
 		} else if why != "" {
@@ -74,7 +74,7 @@ func (j *job) verify(ctx context.Context) error {
 	b, latest := j.chooseBackup(ctx)
 	v, err := j.restoreAndCheck(ctx, space, b)
 	if errors.Is(err, errPromoted) || ctx.Err() != nil { // that says nothing about the backup
-		if j.due {
+		if j.Due {
 			_ = j.record(ctx, health.BackupRecord{Verifying: health.Claim{Began: time.Now().UTC()}}) // the claim also ends by itself
 		}
 		return session.Fail("The verification was interrupted: %v", err)
@@ -99,10 +99,10 @@ func (j *job) verify(ctx context.Context) error {
 
 // chooseBackup returns the backup to verify, which is zero if the repository doesn't list it.
 func (j *job) chooseBackup(ctx context.Context) (b restore.ListedBackup, latest bool) {
-	latest = j.set == ""
+	latest = j.Set == ""
 	if catalog, _ := j.catalog(ctx); catalog != nil { // the restore reports an error
 		for _, listed := range catalog.Backups {
-			if latest = j.set == "" || listed.Label == j.set; latest {
+			if latest = j.Set == "" || listed.Label == j.Set; latest {
 				b = listed
 			}
 		}
@@ -200,7 +200,7 @@ func (j *job) restoreAndCheck(ctx context.Context, space *workspace, b restore.L
 
 // tryTwice marks a backup only if two restores have failed, and both errors are about the backup.
 func (j *job) tryTwice(b restore.ListedBackup, attempt func(set string) (string, bool, error)) (health.Verification, error) {
-	label, restored, err := attempt(j.set)
+	label, restored, err := attempt(j.Set)
 	v := health.Verification{Backup: label}
 	switch {
 	case err == nil || restored || label == "":
@@ -219,7 +219,7 @@ func (j *job) tryTwice(b restore.ListedBackup, attempt func(set string) (string,
 
 // attempt verifies the backup with that label, or the latest. label is empty if it has tried none, or was stopped from outside.
 func (j *job) attempt(ctx context.Context, space *workspace, set string, size int64) (label string, restored bool, err error) {
-	parent, cfg := j.config.Regent.Backup.VerifyIn, cutover.LocalServer(ctx, j.config)
+	parent, cfg := j.config.Regent.Backup.VerifyIn, LocalServer(ctx, j.config)
 	if err := checkRoom(parent, size+size/20); err != nil {
 		return "", false, err
 	}
@@ -231,7 +231,7 @@ func (j *job) attempt(ctx context.Context, space *workspace, set string, size in
 		o.Args = []string{"--set=" + set}
 	}
 	watched, stop := j.watch(ctx, o.Dir)
-	result, err := cutover.Verify(watched, j.app, cfg, o)
+	result, err := Verify(watched, j.app, cfg, o)
 	if cause := stop(); err != nil && cause != nil {
 		return "", false, errors.Join(cause, space.clear())
 	}
@@ -248,7 +248,7 @@ func (j *job) watch(ctx context.Context, dir string) (_ context.Context, stop fu
 			if err := checkRoom(filepath.Dir(dir), 0); err != nil {
 				cancel(fmt.Errorf("it was stopped, and the copy is removed: %w", err))
 			}
-			if _, err := os.Stat(filepath.Join(j.config.Postgres.DataDir, "standby.signal")); j.due && errors.Is(err, os.ErrNotExist) {
+			if _, err := os.Stat(filepath.Join(j.config.Postgres.DataDir, "standby.signal")); j.Due && errors.Is(err, os.ErrNotExist) {
 				cancel(errPromoted)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"

@@ -3,14 +3,15 @@ package cli
 import (
 	"errors"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // withAdviceForPlan rewrites an error that advises editing a file which `regent join` has written. It keeps the exit code.
 func withAdviceForPlan(a *session.App, err error) error {
-	if err == nil || errors.As(err, new(*session.UsageError)) || health.AdviceForPlan("", err.Error()) == err.Error() {
+	if err == nil || errors.As(err, new(*cmdline.UsageError)) || health.AdviceForPlan("", err.Error()) == err.Error() {
 		return err
 	}
 	c, errLoad := a.Load()

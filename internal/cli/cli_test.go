@@ -20,7 +20,7 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/internal/cli"
 	"github.com/pgregent/regent/internal/cli/clitest"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 )

@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // completionTimeout is how long a shell completion may wait for the members' names.
@@ -19,7 +20,7 @@ const completionTimeout = 2 * time.Second
 func addCompletion(a *session.App, cmd *cobra.Command) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		var offer cobra.CompletionFunc
-		if c, ok := f.Value.(session.Choice); ok {
+		if c, ok := f.Value.(cmdline.Choice); ok {
 			offer = cobra.FixedCompletions(c.Words, cobra.ShellCompDirectiveNoFileComp)
 		} else if slices.Contains([]string{"member", "candidate", "leader", "primary", "site"}, f.Name) {
 			offer = func(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {

@@ -2,14 +2,12 @@
 // error into an exit code. Shell completion, examples and the generated reference are here too.
 //
 //	patronictl   the commands that Patroni's patronictl has too
-//	rolling      restart --rolling, upgrade --rolling
 //	cutover      pg-upgrade, restore
 //	store        raft, dcs, end-lease
-//	inspect      why, journal, incident, support-bundle, fsm, doctor, slots
-//	dbimport     import
-//	setup        init, join
+//	inspect      why, top, journal, incident, support-bundle, fsm, doctor, slots
+//	setup        init, apply, join
 //	configfile   config validate, explain, generate
-//	session      what they share: options, the open DCS, the members' REST API, prompts, tables
+//	cmdline      what they share
 //
 // Names, prompts, tables, channels and exit codes are those of Patroni's patronictl,
 // because scripts answer its prompts and read its tables. Prompts, tables and results

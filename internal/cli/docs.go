@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -24,7 +25,7 @@ func docsCommand(a *session.App) *cobra.Command {
 		ValidArgs: []string{"cli", "man", "config", "fsm"},
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) != 1 || !slices.Contains(cmd.ValidArgs, args[0]) {
-				return session.Usage(cmd, "Name one of %s.", strings.Join(cmd.ValidArgs, ", "))
+				return cmdline.Usage(cmd, "Name one of %s.", strings.Join(cmd.ValidArgs, ", "))
 			}
 			return nil
 		},

@@ -9,8 +9,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/cli/onmember"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/remote"
 )
 
@@ -31,7 +32,7 @@ func Execute(ctx context.Context, a *session.App, root *cobra.Command, args []st
 		err = flagError(root, err) // cobra doesn't pass errors before the command's name through flagError
 	}
 	err = withAdviceForPlan(a, err)
-	var wrong *session.UsageError
+	var wrong *cmdline.UsageError
 	var exit *session.ExitError
 	switch {
 	case err == nil && a.Failed && !a.AsPatronictl():
@@ -64,11 +65,11 @@ func prepareCommand(a *session.App, cmd *cobra.Command) {
 	if judge := cmd.Args; judge != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			err := judge(cmd, args)
-			var told *session.UsageError
+			var told *cmdline.UsageError
 			if err == nil || errors.As(err, &told) {
 				return err
 			}
-			return session.Usage(cmd, "%v", err)
+			return cmdline.Usage(cmd, "%v", err)
 		}
 	}
 	for _, sub := range cmd.Commands() {
@@ -85,18 +86,18 @@ func flagError(cmd *cobra.Command, err error) error {
 	case errors.Is(err, pflag.ErrHelp):
 		return err
 	case errors.As(err, &missing):
-		return session.Usage(cmd, "Option '%s' requires an argument.", dashed(missing.GetSpecifiedName(), missing.GetSpecifiedShortnames()))
+		return cmdline.Usage(cmd, "Option '%s' requires an argument.", dashed(missing.GetSpecifiedName(), missing.GetSpecifiedShortnames()))
 	case errors.As(err, &unknown):
-		return session.Usage(cmd, "No such option: %s", dashed(unknown.GetSpecifiedName(), unknown.GetSpecifiedShortnames()))
+		return cmdline.Usage(cmd, "No such option: %s", dashed(unknown.GetSpecifiedName(), unknown.GetSpecifiedShortnames()))
 	case errors.As(err, &invalid):
 		f := invalid.GetFlag()
 		name := "'--" + f.Name + "'"
 		if f.Shorthand != "" {
 			name = "'-" + f.Shorthand + "' / " + name
 		}
-		return session.Usage(cmd, "Invalid value for %s: %s", name, invalidValue(f, invalid))
+		return cmdline.Usage(cmd, "Invalid value for %s: %s", name, invalidValue(f, invalid))
 	}
-	return session.Usage(cmd, "%v", err)
+	return cmdline.Usage(cmd, "%v", err)
 }
 
 // isFlagError reports whether err is an error of pflag that flagError hasn't rewritten yet.
@@ -106,7 +107,7 @@ func isFlagError(err error) bool {
 }
 
 func invalidValue(f *pflag.Flag, err *pflag.InvalidValueError) string {
-	if c, ok := errors.AsType[session.ChoiceError](err); ok {
+	if c, ok := errors.AsType[cmdline.ChoiceError](err); ok {
 		return c.Error()
 	}
 	return fmt.Sprintf("'%s' is not a valid %s.", err.GetValue(), f.Value.Type())

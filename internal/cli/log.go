@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // NewLogger returns a logger for Env.Log: warnings and errors only, each a line in

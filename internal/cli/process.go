@@ -11,8 +11,8 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 )
 

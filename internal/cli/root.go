@@ -6,21 +6,20 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/backup"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/cli/configfile"
 	"github.com/pgregent/regent/internal/cli/cutover"
 	"github.com/pgregent/regent/internal/cli/inspect"
 	"github.com/pgregent/regent/internal/cli/onmember"
 	"github.com/pgregent/regent/internal/cli/patronictl"
-	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/cli/setup"
 	"github.com/pgregent/regent/internal/cli/store"
-	"github.com/pgregent/regent/internal/dbimport"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Root returns the root command with the operator's commands. A binary adds its own, and passes it to Execute.
 func Root(a *session.App) *cobra.Command {
-	root := session.Group(&cobra.Command{
+	root := cmdline.Group(&cobra.Command{
 		Use:   a.Env.Program + " [OPTIONS] COMMAND [ARGS]...",
 		Short: "PostgreSQL high availability",
 		Long: "Regent keeps one writable PostgreSQL primary running in a replicated cluster. An agent runs beside each\n" +
@@ -31,9 +30,9 @@ func Root(a *session.App) *cobra.Command {
 		Version:          a.Env.Version,
 	})
 	root.SetUsageFunc(usage)
-	a.TargetFlags(root)
+	cmdline.TargetFlags(a, root)
 	root.AddCommand(slices.Concat(patronictl.Commands(a), cutover.Commands(a), store.Commands(a), inspect.Commands(a))...)
-	root.AddCommand(backup.Command(a), dbimport.Command(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
+	root.AddCommand(backupCommand(a), importCommand(a), configfile.Command(a), docsCommand(a), patronictl.PsqlCommand(a))
 	root.AddCommand(setup.Commands(a)...)
 	onmember.AddTo(a, root)
 	addPatronictlOptions(a, root)

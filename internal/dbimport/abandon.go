@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // abandonImport removes all that the import has made. A source that is gone for good must not keep the copy from being removed.
@@ -42,7 +42,7 @@ func (j *job) abandonImport(ctx context.Context) error {
 
 // askWithoutSource asks whether to leave the source as it is, with a slot that keeps its WAL. --force agrees only if it is gone.
 func (j *job) askWithoutSource(ctx context.Context, cause error, question string) error {
-	if j.force && !j.from.gone {
+	if j.Force && !j.from.gone {
 		return session.Fail("%v\nNothing was changed, because the source may still have the import's slot. Fix the login. "+
 			"If you can't, run this without --force", cause)
 	}

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // plan is what the check has found out for the copy.
@@ -40,12 +40,12 @@ func (p *plan) warn(format string, args ...any) {
 
 // checkAndAsk prints the findings, and sets the plan if the import is to begin.
 func (j *job) checkAndAsk(ctx context.Context) error {
-	p := &plan{into: cmp.Or(j.into, j.from.database())}
+	p := &plan{into: cmp.Or(j.Into, j.from.database())}
 	checks := []func(context.Context, *plan) error{
 		j.checkMinorVersion, j.checkName, j.checkRoom, j.checkSource, j.checkOwner, j.checkRoles, j.checkSettings, j.checkCustomSettings,
 		j.checkCron, j.checkLocale, j.checkMembers, j.checkTables,
 	}
-	if !j.dump {
+	if !j.Dump {
 		checks = append(checks, j.checkReplication)
 	}
 	if theirs, ours := j.src.major(), j.admin.major(); theirs < 12 || theirs > ours {
@@ -63,11 +63,11 @@ func (j *job) checkAndAsk(ctx context.Context) error {
 	if len(p.newRoles) > 0 {
 		j.say("These roles, which can't log in, are created: %s.", strings.Join(p.newRoles, ", "))
 	}
-	if j.check {
+	if j.Check {
 		return nil
 	}
 	question := "Create a replication slot and publications on the source, and begin the copy?"
-	if j.dump {
+	if j.Dump {
 		question = "End all sessions of the source database, close it for good, and copy it?"
 	}
 	j.plan = p
@@ -230,7 +230,7 @@ func (j *job) ignoreSlots() string { return "ignore_slots: [{name: " + j.slotNam
 func (j *job) checkTables(ctx context.Context, p *plan) error {
 	tables, err := j.sourceTables(ctx)
 	tables = where(tables, func(t table) bool { return t.publishable != allChanges && t.bytes > smallTable })
-	if len(tables) > 0 && !j.dump {
+	if len(tables) > 0 && !j.Dump {
 		p.warn("These tables have no key, are unlogged or belong to an extension: %s. They are compared while the source is closed, and "+
 			"copied again if rows were changed or deleted. Give them a primary key, or allow for that with --timeout.", describe(tables))
 	}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // pg_cron's scheduler reads the database that cron.database_name names. So no job runs in the copy before it is renamed.
@@ -31,7 +31,7 @@ func (j *job) ownJob() string {
 }
 
 func (j *job) cronUsers(ctx context.Context) ([]string, error) {
-	return ifCron(ctx, j.src, who(j.owner)+` SELECT name FROM who WHERE rolname IN (SELECT username FROM cron.job WHERE `+j.ownJob()+`)`)
+	return ifCron(ctx, j.src, who(j.Owner)+` SELECT name FROM who WHERE rolname IN (SELECT username FROM cron.job WHERE `+j.ownJob()+`)`)
 }
 
 func (j *job) checkCron(ctx context.Context, p *plan) error {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // cutOverNow does all that takes long while the source is still open.
@@ -14,7 +14,7 @@ func (j *job) cutOverNow(ctx context.Context) error {
 	if j.rec == nil || !j.rec.Subscribed {
 		return session.Fail("No copy is under way. Begin it by running the command without --cut-over")
 	}
-	question := fmt.Sprintf("End all sessions of %s, close it for good, and open the copy as %s?", j.from.address(), j.into)
+	question := fmt.Sprintf("End all sessions of %s, close it for good, and open the copy as %s?", j.from.address(), j.Into)
 	if err := j.ask(ctx, question); err != nil {
 		return err
 	}
@@ -30,7 +30,7 @@ func (j *job) cutOverNow(ctx context.Context) error {
 
 // takeLastWrites completes the copy. Nothing may arrive between the two waits for replication: that would be a superuser's write.
 func (j *job) takeLastWrites(ctx context.Context) error {
-	drain := j.drainWithin(j.timeout)
+	drain := j.drainWithin(j.Timeout)
 	lastCommit := `SELECT (SELECT remote_lsn FROM pg_replication_origin_status WHERE external_id = 'pg_' || s.oid)
 		FROM pg_subscription s WHERE subname = ` + literal(j.slotName())
 	if err := drain(ctx); err != nil {
@@ -96,11 +96,11 @@ func (j *job) copyLargeObjects(ctx context.Context) error {
 }
 
 func (j *job) withinTimeout(ctx context.Context, all ...func(context.Context) error) error {
-	limited, cancel := context.WithTimeout(ctx, j.timeout)
+	limited, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
 	err := steps(limited, all...)
 	if err != nil && limited.Err() != nil && ctx.Err() == nil {
-		return fmt.Errorf("the cut-over has taken longer than its --timeout of %s: %w", j.timeout, err)
+		return fmt.Errorf("the cut-over has taken longer than its --timeout of %s: %w", j.Timeout, err)
 	}
 	return err
 }

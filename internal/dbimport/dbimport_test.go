@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -34,7 +34,7 @@ func TestASourceIsAURIWithoutAPassword(t *testing.T) {
 		"postgresql://a@h,other/d":                      "one host",
 		"postgresql://a@h/d?options=-crow_security%3D1": "only the parameters",
 	} {
-		s, err := parseSource(uri, func(name string) string { return variables[name] })
+		s, err := ParseSource(uri, func(name string) string { return variables[name] })
 		got := conninfo(s.params)
 		if err != nil {
 			got = err.Error()
@@ -233,8 +233,8 @@ func TestASourceThatAnswersIsNotGone(t *testing.T) {
 				_ = peer.Close()
 			}
 		}()
-		j := job{app: &session.App{Env: session.Env{Err: io.Discard}}, force: true}
-		j.from, _ = parseSource("postgresql://a@"+l.Addr().String()+"/d?sslmode="+c.sslmode, func(string) string { return "" }) // it is valid
+		j := job{app: &session.App{Env: session.Env{Err: io.Discard}}, Force: true}
+		j.from, _ = ParseSource("postgresql://a@"+l.Addr().String()+"/d?sslmode="+c.sslmode, func(string) string { return "" }) // it is valid
 		j.from.password = "hush"
 		within := map[bool]time.Duration{true: 100 * time.Millisecond, false: time.Minute}[name == "silence"]
 		ctx, cancel := context.WithTimeout(t.Context(), within)

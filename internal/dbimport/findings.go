@@ -95,7 +95,7 @@ func replicationFindings() []finding {
 
 func (j *job) checkSource(ctx context.Context, p *plan) error {
 	for _, f := range findings() {
-		if f.logical && j.dump {
+		if f.logical && j.Dump {
 			continue
 		}
 		names, err := j.src.list(ctx, f.query+" ORDER BY 1")

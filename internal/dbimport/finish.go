@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // replaced is the name of the empty database that the copy replaces, until it is dropped. A drop would prolong the outage by a
@@ -62,7 +62,7 @@ func (j *job) checkReplaceable(ctx context.Context) error {
 // awaitStandby waits until a standby has all WAL, if any streams. In an asynchronous cluster no commit waits for that.
 func (j *job) awaitStandby(ctx context.Context) error {
 	lsn, err := j.admin.value(ctx, `SELECT pg_current_wal_flush_lsn()`)
-	ctx, cancel := context.WithTimeout(ctx, j.timeout)
+	ctx, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
 	for has := ""; err == nil; err = session.Wait(ctx, tick) {
 		has, err = j.admin.value(ctx, `SELECT count(*) = 0 OR bool_or(flush_lsn >= `+literal(lsn)+`) FROM pg_stat_replication

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // The source is closed by CONNECTION LIMIT 0, which an owner may set, and which keeps out that owner too. It doesn't bind

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 const (
@@ -21,12 +21,28 @@ const (
 	tick = 10 * time.Millisecond
 )
 
+// Options are the flags of `regent import`, whose help describes them.
+type Options struct {
+	Check, CutOver, Abandon, Dump bool
+	Force, AcceptSortOrder        bool
+	Into, Owner                   string
+	Timeout                       time.Duration
+}
+
+// Run begins, continues or ends the import of a database.
+func Run(ctx context.Context, s *session.Session, from Source, o Options) error {
+	j := &job{Options: o, app: s.App, session: s, from: from}
+	j.proof.equal, j.proof.rows = map[string]string{}, map[string]int64{}
+	defer j.disconnect()
+	return j.run(ctx)
+}
+
 // job is one invocation.
 type job struct {
-	options
+	Options
 	app     *session.App
 	session *session.Session
-	from    source
+	from    Source
 	// src is a session in the source database. side is one in another database of that server, which stays open to its owner.
 	src, side *conn
 	// admin is a session on the cluster's primary, and holds the import's lock. dst is one in the copy, on the same server.
@@ -53,7 +69,7 @@ func (j *job) run(ctx context.Context) error {
 	if err := j.connectCluster(ctx); err != nil {
 		return err
 	}
-	if j.abandon {
+	if j.Abandon {
 		return j.abandonImport(ctx)
 	}
 	if err := j.connectSource(ctx); err != nil && j.rec != nil && j.rec.renamed && j.from.id == "" {
@@ -64,16 +80,16 @@ func (j *job) run(ctx context.Context) error {
 	switch {
 	case j.rec != nil && j.rec.renamed:
 		return j.conclude(ctx)
-	case j.cutOver:
+	case j.CutOver:
 		return j.cutOverNow(ctx)
-	case j.rec != nil && j.rec.Subscribed && (j.check || j.dump):
+	case j.rec != nil && j.rec.Subscribed && (j.Check || j.Dump):
 		return session.Fail("An import of %s is under way. Continue it without --check and --dump, or end it with --abandon", j.rec.Address)
 	case j.rec == nil || !j.rec.Subscribed:
-		if err := j.checkAndAsk(ctx); err != nil || j.check {
+		if err := j.checkAndAsk(ctx); err != nil || j.Check {
 			return err
 		}
 	}
-	if j.dump {
+	if j.Dump {
 		return j.dumpAndRestore(ctx)
 	}
 	return j.copyThroughFailovers(ctx)
@@ -91,7 +107,7 @@ func (j *job) connectSource(ctx context.Context) (err error) {
 		j.src, _ = j.from.connect(ctx, j.from.database()) // only a superuser still can; conclude does without
 		return nil
 	}
-	if j.rec != nil && j.rec.Before != nil && j.check {
+	if j.rec != nil && j.rec.Before != nil && j.Check {
 		return session.Fail("A cut-over was killed, and THE SOURCE MAY STILL BE CLOSED. Run the command without --check, which opens it")
 	}
 	if j.rec != nil && j.rec.Before != nil {
@@ -118,10 +134,10 @@ func (j *job) matchRecord() error {
 		return session.Fail("An import of another database, %s, is under way. Finish or abandon it first", r.Address)
 	case r.Address != j.from.address(): // a restored snapshot has the same identifiers
 		return session.Fail("The import under way is from %s. Give that address", r.Address)
-	case cmp.Or(j.into, r.Into) != r.Into || cmp.Or(j.owner, r.Owner) != r.Owner:
+	case cmp.Or(j.Into, r.Into) != r.Into || cmp.Or(j.Owner, r.Owner) != r.Owner:
 		return session.Fail("The import under way has another --into or --owner. Leave them out, or --abandon it first")
 	}
-	j.into, j.owner = r.Into, r.Owner
+	j.Into, j.Owner = r.Into, r.Owner
 	return nil
 }
 
@@ -168,7 +184,7 @@ func (j *job) copyAndFollow(ctx context.Context) error {
 }
 
 func (j *job) ask(ctx context.Context, question string) error {
-	if j.force {
+	if j.Force {
 		return nil
 	}
 	return j.app.Insist(ctx, question, "Aborted. Nothing was changed")

@@ -94,7 +94,7 @@ func (j *job) checkLocale(ctx context.Context, p *plan) (err error) {
 	if err != nil {
 		return err
 	}
-	if !has && j.acceptSortOrder {
+	if !has && j.AcceptSortOrder {
 		theirs := p.locale
 		p.locale, err = readLocale(ctx, j.admin, "template0")
 		p.locale.Encoding = theirs.Encoding
@@ -133,7 +133,7 @@ func (j *job) compareOrder(ctx context.Context, p *plan, what, name, options str
 		return err
 	}
 	report, advice := p.refuse, " If the application can live with that, give --accept-sort-order."
-	if j.acceptSortOrder {
+	if j.AcceptSortOrder {
 		report, advice = p.warn, ""
 	}
 	switch {

@@ -25,7 +25,7 @@ func (j *job) placePassword(ctx context.Context) error {
 }
 
 func (j *job) removePassword(ctx context.Context) error {
-	if j.rec == nil || j.dump && !j.rec.Subscribed {
+	if j.rec == nil || j.Dump && !j.rec.Subscribed {
 		return nil
 	}
 	return j.onEachMember(ctx, "SELECT WHERE false", "rm -f "+passwordFile,

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Each cut-over compares every table, by the count and the checksum of its rows. Tables with a stamp are compared while the source
@@ -116,7 +116,7 @@ func (j *job) proveClosed(ctx context.Context) error {
 			return session.Fail("%s differs from the source's, and the cluster has another version of its extension than %s. "+
 				"Install the same version on both sides", session.Printable(t.label), session.Printable(t.extension))
 		}
-		if j.dump && t.extension == "" { // its triggers and foreign keys exist by now, and nobody has written to it
+		if j.Dump && t.extension == "" { // its triggers and foreign keys exist by now, and nobody has written to it
 			return differs(t)
 		}
 		if err := errors.Join(w.src.exec(ctx, repeatable), w.dst.exec(ctx, "BEGIN")); err != nil {

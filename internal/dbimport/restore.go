@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	agents "github.com/pgregent/regent/internal/cutover"
 )
 
@@ -54,7 +54,7 @@ func (j *job) createCopy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	j.rec = &record{Source: j.from.id, Address: j.from.address(), Slot: j.slotName(), Into: p.into, Owner: j.owner}
+	j.rec = &record{Source: j.from.id, Address: j.from.address(), Slot: j.slotName(), Into: p.into, Owner: j.Owner}
 	return steps(ctx, j.writeRecord, j.computeAsOnSource, j.connectCopy, j.createCron)
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Owners and grants are read from the catalogs of both sides, as the statements that would give them to a new object. The copy gets
@@ -144,7 +144,7 @@ func corrections(theirs, ours map[string]right) ([]string, map[string]right) {
 // missingRights returns the corrections that the copy needs.
 func (j *job) missingRights(ctx context.Context) (statements []string, rights map[string]right, err error) {
 	var theirs, ours map[string]right
-	err = together(ctx, func(ctx context.Context) (err error) { theirs, err = j.readRights(ctx, j.src, j.owner); return err },
+	err = together(ctx, func(ctx context.Context) (err error) { theirs, err = j.readRights(ctx, j.src, j.Owner); return err },
 		func(ctx context.Context) (err error) { ours, err = j.readRights(ctx, j.dst, ""); return err })
 	statements, rights = corrections(theirs, ours)
 	return statements, rights, err

@@ -44,11 +44,11 @@ const mentions = `SELECT r.oid, object FROM pg_roles r, (
 
 // namedRoles returns the roles that the database names, and whether code runs with their rights.
 func (j *job) namedRoles(ctx context.Context) (map[string]bool, error) {
-	rights, err := j.readRights(ctx, j.src, j.owner)
+	rights, err := j.readRights(ctx, j.src, j.Owner)
 	if err != nil {
 		return nil, err
 	}
-	others, err := j.src.list(ctx, who(j.owner)+` SELECT name FROM who WHERE oid IN (SELECT umuser FROM pg_user_mappings
+	others, err := j.src.list(ctx, who(j.Owner)+` SELECT name FROM who WHERE oid IN (SELECT umuser FROM pg_user_mappings
 		UNION ALL SELECT setrole FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase WHERE datname = current_database()
 		UNION ALL SELECT oid FROM (`+mentions+`) AS m UNION ALL SELECT unnest(polroles) FROM pg_policy WHERE polrelid IN (SELECT c.oid`+allRelations+`))`)
 	if err != nil {
@@ -79,7 +79,7 @@ func (j *job) checkRoles(ctx context.Context, p *plan) error {
 		return err
 	}
 	groups := literals(slices.Collect(maps.Keys(named)))
-	theirs, err := readRoles(ctx, j.src, j.owner, `name = ANY (`+groups+`) OR rolcanlogin AND NOT rolsuper
+	theirs, err := readRoles(ctx, j.src, j.Owner, `name = ANY (`+groups+`) OR rolcanlogin AND NOT rolsuper
 		AND EXISTS (SELECT FROM who g WHERE g.name = ANY (`+groups+`) AND pg_has_role(r.oid, g.oid, 'MEMBER'))`)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (j *job) checkRoles(ctx context.Context, p *plan) error {
 			continue
 		case !exists:
 			missing, creates = append(missing, name), append(creates, r.create())
-			manual = manual || r.login || r.super || r.bypasses || name == j.owner
+			manual = manual || r.login || r.super || r.bypasses || name == j.Owner
 		case here.super && !r.super && (runs || !here.self):
 			p.refuse("The role %s is a superuser here, but not on the source. Its views, functions and sessions would get those rights. "+
 				"If it owns the database, give --owner with an ordinary role. Otherwise rename it, or hand over what it owns.", name)
@@ -132,7 +132,7 @@ func (j *job) checkServerRights(ctx context.Context, p *plan, roles map[string]r
 		  UNION ALL SELECT g.rolname FROM pg_roles g WHERE g.rolname ~ '^pg_' AND g.rolname <> 'pg_database_owner'
 		    AND (g.rolname <> ALL (` + groups + `) OR g.rolname ~ '_all_data$') AND pg_has_role(m.oid, g.oid, 'USAGE')) AS rights (what)
 		WHERE name = ANY (` + literals(slices.Collect(maps.Keys(roles))) + `) ORDER BY 1`
-	theirs, err := j.src.list(ctx, who(j.owner)+query)
+	theirs, err := j.src.list(ctx, who(j.Owner)+query)
 	if err != nil {
 		return err
 	}
@@ -219,7 +219,7 @@ func memberships(ctx context.Context, c *conn, owner string, members map[string]
 
 // compareMemberships returns the statements that give the members their groups, by group and member.
 func (j *job) compareMemberships(ctx context.Context, members map[string]role, groups string) (map[[2]string]string, error) {
-	theirs, err := memberships(ctx, j.src, j.owner, members, groups)
+	theirs, err := memberships(ctx, j.src, j.Owner, members, groups)
 	if err != nil {
 		return nil, err
 	}
@@ -253,7 +253,7 @@ func (j *job) compareMemberships(ctx context.Context, members map[string]role, g
 // checkOwner refuses an --owner that would change what a role can do.
 func (j *job) checkOwner(ctx context.Context, p *plan) error {
 	row, err := j.src.row(ctx, `SELECT pg_get_userbyid(datdba),
-		  EXISTS (SELECT FROM pg_roles r WHERE rolname = `+literal(j.owner)+` AND NOT pg_has_role(r.oid, datdba, 'USAGE') AND (
+		  EXISTS (SELECT FROM pg_roles r WHERE rolname = `+literal(j.Owner)+` AND NOT pg_has_role(r.oid, datdba, 'USAGE') AND (
 		    r.oid IN (SELECT refobjid FROM pg_shdepend WHERE dbid = d.oid UNION ALL SELECT member FROM pg_auth_members)
 		    OR EXISTS (SELECT FROM pg_policy WHERE polrelid IN (SELECT c.oid`+ownRelations+`)))),
 		  (SELECT string_agg(name, ', ') FROM (SELECT 'the user mapping for ' || srvname FROM pg_user_mappings WHERE umuser = datdba
@@ -270,20 +270,20 @@ func (j *job) checkOwner(ctx context.Context, p *plan) error {
 	if err != nil {
 		return err
 	}
-	if p.owner = row[0]; j.owner == "" || j.owner == p.owner {
+	if p.owner = row[0]; j.Owner == "" || j.Owner == p.owner {
 		return nil
 	}
 	const instead = " Leave out --owner, so that all roles keep their rights."
 	if row[1] == "t" {
 		p.refuse("On the source, %s has fewer rights than the owner %s. As the owner it could change everything, and no policy would "+
-			"hide rows from it."+instead, j.owner, p.owner)
+			"hide rows from it."+instead, j.Owner, p.owner)
 	}
 	if row[2] != "" {
 		p.refuse("These apply to the owner %s by its name: %s."+instead, p.owner, row[2])
 	}
 	if row[3] == "t" {
-		p.refuse("The views and functions of the superuser %s can read the tables of other roles, which %s could not."+instead, p.owner, j.owner)
+		p.refuse("The views and functions of the superuser %s can read the tables of other roles, which %s could not."+instead, p.owner, j.Owner)
 	}
-	p.owner = j.owner
+	p.owner = j.Owner
 	return nil
 }

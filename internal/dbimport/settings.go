@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // The lists are in lower case.
@@ -79,9 +79,9 @@ func (j *job) sourceSettings(ctx context.Context) (all []setting, err error) {
 	if err != nil {
 		return nil, err
 	}
-	rows, err := j.src.rows(ctx, who(j.owner)+stored+`SELECT '', *, true FROM (`+atLogin(answering)+`
+	rows, err := j.src.rows(ctx, who(j.Owner)+stored+`SELECT '', *, true FROM (`+atLogin(answering)+`
 		  AND lower(name) NOT IN (SELECT name FROM stored WHERE own OR role IS NULL)) AS server;`+
-		who(j.owner)+stored+`SELECT role, name, CASE name WHEN 'role' THEN coalesce((SELECT name FROM who WHERE rolname = value), value)
+		who(j.Owner)+stored+`SELECT role, name, CASE name WHEN 'role' THEN coalesce((SELECT name FROM who WHERE rolname = value), value)
 		  ELSE value END, false FROM stored`)
 	database := map[string]string{"search_path": `"$user", public`}
 	for _, r := range rows {
@@ -121,7 +121,7 @@ func (j *job) checkSettings(ctx context.Context, p *plan) error {
 		if err := j.admin.exec(ctx, "ROLLBACK"); err != nil {
 			return err
 		}
-		if refused != nil && s.essential(j.acceptSortOrder) {
+		if refused != nil && s.essential(j.AcceptSortOrder) {
 			p.refuse("The source has %s, which changes the results of queries, and which the cluster refuses: %v. Install what is "+
 				"missing on all members, or give the source database another value with ALTER DATABASE.", s, refused)
 		} else if refused != nil {

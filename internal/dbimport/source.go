@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
-// source is the database to import.
-type source struct {
+// Source is the database to import.
+type Source struct {
 	// params have no password.
 	params   pgclient.Params
 	password string
@@ -27,41 +27,41 @@ type source struct {
 	gone bool
 }
 
-// parseSource reads the URI. The subscription has no environment, so what the variables add becomes part of the parameters.
+// ParseSource reads the URI. The subscription has no environment, so what the variables add becomes part of the parameters.
 // No error repeats the URI.
-func parseSource(uri string, variable func(string) string) (source, error) {
+func ParseSource(uri string, variable func(string) string) (Source, error) {
 	p, err := pgclient.ParseURI(uri)
 	if !pgclient.IsURI(uri) || err != nil || p["host"] == "" || p["user"] == "" || p["dbname"] == "" {
-		return source{}, errors.New("it must be a URI such as postgresql://USER@HOST/DATABASE")
+		return Source{}, errors.New("it must be a URI such as postgresql://USER@HOST/DATABASE")
 	}
 	optional := strings.Fields("port sslmode sslrootcert sslcert sslkey sslcrl")
 	for key := range p {
 		switch {
 		case key == "password":
-			return source{}, errors.New("leave out the password, which all users of this host can see in a command line; it is asked for")
+			return Source{}, errors.New("leave out the password, which all users of this host can see in a command line; it is asked for")
 		case !slices.Contains(optional, key) && key != "host" && key != "user" && key != "dbname":
-			return source{}, fmt.Errorf("it may have only the parameters %s", strings.Join(optional, ", "))
+			return Source{}, fmt.Errorf("it may have only the parameters %s", strings.Join(optional, ", "))
 		}
 	}
 	if strings.Contains(p["host"], ",") {
-		return source{}, errors.New("it must name one host")
+		return Source{}, errors.New("it must name one host")
 	}
 	for _, key := range optional {
 		p[key] = cmp.Or(p[key], variable("PG"+strings.ToUpper(key)))
 	}
 	p["port"] = cmp.Or(p["port"], "5432")
 	maps.DeleteFunc(p, func(_, value string) bool { return value == "" })
-	return source{params: p, password: variable("PGPASSWORD")}, nil
+	return Source{params: p, password: variable("PGPASSWORD")}, nil
 }
 
-func (s source) database() string { return s.params["dbname"] }
+func (s Source) database() string { return s.params["dbname"] }
 
-func (s source) address() string {
+func (s Source) address() string {
 	return net.JoinHostPort(s.params["host"], s.params["port"]) + "/" + s.database()
 }
 
 // login returns the parameters with the password, and with further keys and values.
-func (s source) login(more pgclient.Params) pgclient.Params {
+func (s Source) login(more pgclient.Params) pgclient.Params {
 	p := maps.Clone(s.params)
 	p["password"] = s.password
 	maps.Copy(p, more)
@@ -69,12 +69,12 @@ func (s source) login(more pgclient.Params) pgclient.Params {
 }
 
 // connect overrides a default role of the user, which may lack the right to drop a slot.
-func (s source) connect(ctx context.Context, database string) (*conn, error) {
+func (s Source) connect(ctx context.Context, database string) (*conn, error) {
 	return dial(ctx, "the source", s.login(pgclient.Params{"dbname": database}), map[string]string{"role": "none"})
 }
 
 // replicate opens a connection that can create a slot.
-func (s source) replicate(ctx context.Context) (*conn, error) {
+func (s Source) replicate(ctx context.Context) (*conn, error) {
 	return dial(ctx, "the source", s.login(nil),
 		map[string]string{"replication": "database", "lock_timeout": "0", "idle_in_transaction_session_timeout": "0"})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // start copies the database as it was at the position of a new slot, and subscribes. The source is not changed until the

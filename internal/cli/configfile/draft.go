@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // draft is the content of a generated patroni.yml. Zero values are left out, or written as placeholders to fill in.

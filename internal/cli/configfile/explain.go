@@ -10,7 +10,8 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
@@ -27,18 +28,18 @@ func explainSettingCommand(a *session.App) *cobra.Command {
 			"a role or a database are not shown.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return session.Usage(cmd, "Missing argument 'KEY'.")
+				return cmdline.Usage(cmd, "Missing argument 'KEY'.")
 			}
-			return session.AtMostOneArg(cmd, args[1:])
+			return cmdline.AtMostOneArg(cmd, args[1:])
 		},
-		RunE: a.Run(func(ctx context.Context, args []string) error {
+		RunE: cmdline.Run(a, func(ctx context.Context, args []string) error {
 			if len(args) > 1 {
 				a.Target.File = args[1]
 			}
 			return explainKey(ctx, a, args[0])
 		}),
 	}
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

@@ -13,7 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -45,8 +46,8 @@ func generateCommand(a *session.App) *cobra.Command {
 			"replication user is the one that the standbys use now. Passwords come from PATRONI_REPLICATION_PASSWORD,\n" +
 			"PATRONI_RAFT_PASSWORD, and PATRONI_RESTAPI_USERNAME with PATRONI_RESTAPI_PASSWORD. Other PATRONI_* variables\n" +
 			"are written too, unless an option or the server gives that setting. Your remaining steps are printed on stderr.",
-		Args: session.AtMostOneArg,
-		RunE: a.Run(func(ctx context.Context, args []string) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.Run(a, func(ctx context.Context, args []string) error {
 			if len(args) == 1 {
 				g.File = args[0]
 			}

@@ -9,7 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/base/pyfmt"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/story"
@@ -17,7 +18,7 @@ import (
 
 // Command returns the command config, with validate, explain and generate below it.
 func Command(a *session.App) *cobra.Command {
-	cmd := session.Group(&cobra.Command{
+	cmd := cmdline.Group(&cobra.Command{
 		Use:   "config COMMAND",
 		Short: "Check, explain or write a configuration file",
 	})
@@ -30,8 +31,8 @@ func Command(a *session.App) *cobra.Command {
 			"Both make the command exit with 1. A notice names a setting that is ignored or that works differently\n" +
 			"than in Patroni, or something that this host lacks.\n\n" +
 			"If bootstrap.dcs has a problem, the command reads the DCS to find out whether the cluster exists already.",
-		Args: session.ExactlyOneArg("FILE"),
-		RunE: a.Run(func(ctx context.Context, args []string) error { return validate(ctx, a, args[0]) }),
+		Args: cmdline.ExactlyOneArg("FILE"),
+		RunE: cmdline.Run(a, func(ctx context.Context, args []string) error { return validate(ctx, a, args[0]) }),
 	}
 	cmd.AddCommand(validate, explainSettingCommand(a), generateCommand(a))
 	return cmd

@@ -14,7 +14,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	agents "github.com/pgregent/regent/internal/cutover"
 )
 
@@ -45,7 +46,7 @@ func changingFlags(a *session.App, cmd *cobra.Command, o *options) {
 	f.BoolVar(&o.open, "open", false, "let applications in after --hold")
 	f.BoolVar(&o.finish, "finish", false, "delete the retained old data; you cannot roll back afterwards")
 	f.BoolVar(&o.force, "force", false, "do not ask for confirmation")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 }
 
 // validate refuses options that contradict each other. groups lists the options that describe a new change. At most one
@@ -56,13 +57,13 @@ func (o *options) validate(cmd *cobra.Command, args []string, groups ...string) 
 			return !cmd.Flags().Changed(name)
 		})
 		if len(given) > 1 {
-			return session.Usage(cmd, "--%s and --%s can't be given together.", given[0], given[1])
+			return cmdline.Usage(cmd, "--%s and --%s can't be given together.", given[0], given[1])
 		}
 	}
 	if atGap := o.resume && o.want.Kind == cutover.Restore; o.discard && !o.revert && !atGap {
-		return session.Usage(cmd, "--discard-writes goes with --revert, or with `restore --resume` after a gap in the archive.")
+		return cmdline.Usage(cmd, "--discard-writes goes with --revert, or with `restore --resume` after a gap in the archive.")
 	}
-	return session.AtMostOneArg(cmd, args)
+	return cmdline.AtMostOneArg(cmd, args)
 }
 
 func runChange(ctx context.Context, s *session.Session, c session.Cluster, o options) error {

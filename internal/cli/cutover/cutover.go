@@ -3,7 +3,7 @@ package cutover
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Commands returns pg-upgrade and restore.

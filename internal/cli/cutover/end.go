@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/health/backups"
 )

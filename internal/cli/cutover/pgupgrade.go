@@ -9,7 +9,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func pgUpgradeCommand(a *session.App) *cobra.Command {
@@ -48,15 +49,15 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 		}
 		switch {
 		case !o.resume && !o.revert && !o.finish && !o.open && !filepath.IsAbs(up.BinDir):
-			return session.Usage(cmd, "Give --to-bin with an absolute path, or one of --resume, --revert and --finish.")
+			return cmdline.Usage(cmd, "Give --to-bin with an absolute path, or one of --resume, --revert and --finish.")
 		case up.Jobs < 0:
-			return session.Usage(cmd, "--jobs can't be negative.")
+			return cmdline.Usage(cmd, "--jobs can't be negative.")
 		case o.member != "" && !o.revert:
-			return session.Usage(cmd, "--member goes with --revert: it is the primary that is upgraded.")
+			return cmdline.Usage(cmd, "--member goes with --revert: it is the primary that is upgraded.")
 		}
 		return o.validate(cmd, args, "clone copy link", "to-bin", "jobs", "drop-slots")
 	}
-	cmd.RunE = a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })
+	cmd.RunE = cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })
 	changingFlags(a, cmd, &o)
 	return cmd
 }

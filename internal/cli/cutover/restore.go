@@ -15,7 +15,8 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
 
@@ -74,9 +75,9 @@ func restoreCommand(a *session.App) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		side.RestoreOptions = *r
 		if side.Dir != "" {
-			return a.Run(func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
+			return cmdline.Run(a, func(ctx context.Context, args []string) error { return restoreInto(ctx, a, args, side, verify) })(cmd, args)
 		}
-		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		return cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			return runChange(ctx, s, c, o)
 		})(cmd, args)
 	}
@@ -95,23 +96,23 @@ func readTarget(a *session.App, cmd *cobra.Command, r *events.RestoreOptions) er
 		if f := cmp.Or(cmd.Flags().Lookup("to-"+by), cmd.Flags().Lookup(by)); f.Changed {
 			r.By, r.Target = by, f.Value.String()
 			if !regexp.MustCompile("^"+form+"$").MatchString(r.Target) || len(r.Target) > 63 {
-				return session.Usage(cmd, "Invalid value for '--%s': '%s'.", f.Name, r.Target)
+				return cmdline.Usage(cmd, "Invalid value for '--%s': '%s'.", f.Name, r.Target)
 			}
 		}
 	}
 	if !regexp.MustCompile(`^(|current|latest|[1-9]\d{0,8})$`).MatchString(r.Timeline) {
-		return session.Usage(cmd, "Invalid value for '--timeline': '%s' is not a number, current or latest.", r.Timeline)
+		return cmdline.Usage(cmd, "Invalid value for '--timeline': '%s' is not a number, current or latest.", r.Timeline)
 	}
 	if r.By != "time" {
 		return nil
 	}
 	at, err := a.ParseTime(r.Target)
 	if err != nil {
-		return session.Usage(cmd, "Invalid value for '--to-time': '%s' is not a time like '2026-12-24 10:00:00+01:00'.", r.Target)
+		return cmdline.Usage(cmd, "Invalid value for '--to-time': '%s' is not a time like '2026-12-24 10:00:00+01:00'.", r.Target)
 	}
 	if now := a.Env.Now(); at.After(now) {
 		const layout = "2006-01-02 15:04:05-07:00"
-		return session.Usage(cmd,
+		return cmdline.Usage(cmd,
 			"Invalid value for '--to-time': %s is in the future; it is %s now. "+
 				"Check the time zone, or give no target to restore to the end of the archive.",
 			at.In(now.Location()).Format(layout), now.Format(layout))

@@ -9,18 +9,16 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/backup"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
-	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
@@ -36,25 +34,25 @@ func validateInto(cmd *cobra.Command, args []string, side restore.SideRestore) (
 	f := cmd.Flags()
 	switch {
 	case !f.Changed("into") && f.Changed("port"):
-		return session.Usage(cmd, "--port goes with --into.")
+		return cmdline.Usage(cmd, "--port goes with --into.")
 	case !f.Changed("into") && f.Changed("verify"):
-		return session.Usage(cmd, "--verify goes with --into.")
+		return cmdline.Usage(cmd, "--verify goes with --into.")
 	case !f.Changed("into"):
 		return nil
 	case f.Changed("verify") && f.Changed("discard-writes"):
-		return session.Usage(cmd, "--verify and --discard-writes can't be given together.")
+		return cmdline.Usage(cmd, "--verify and --discard-writes can't be given together.")
 	case side.Dir == "":
-		return session.Usage(cmd, "Invalid value for '--into': ''.")
+		return cmdline.Usage(cmd, "Invalid value for '--into': ''.")
 	case f.Changed("port") && (side.Port < 1 || side.Port > 65535):
-		return session.Usage(cmd, "Invalid value for '--port': %d is not between 1 and 65535.", side.Port)
+		return cmdline.Usage(cmd, "Invalid value for '--port': %d is not between 1 and 65535.", side.Port)
 	}
 	const allowed = "into port verify to-time to-name to-lsn to-xid before-xid timeline method arg force discard-writes config-file"
 	f.Visit(func(given *pflag.Flag) {
 		if !slices.Contains(strings.Fields(allowed), given.Name) {
-			err = session.Usage(cmd, "--into and --%s can't be given together.", given.Name)
+			err = cmdline.Usage(cmd, "--into and --%s can't be given together.", given.Name)
 		}
 	})
-	return cmp.Or(err, session.AtMostOneArg(cmd, args))
+	return cmp.Or(err, cmdline.AtMostOneArg(cmd, args))
 }
 
 // restoreInto works on this host. It needs no store, agent or primary.
@@ -68,9 +66,9 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o restore.S
 		return err
 	}
 	if wasRoot {
-		asOwner = "runuser -u " + ownerOf(c.Postgres.DataDir) + " -- "
+		asOwner = "runuser -u " + backup.OwnerOf(c.Postgres.DataDir) + " -- "
 	}
-	cfg := LocalServer(ctx, c)
+	cfg := backup.LocalServer(ctx, c)
 	o.Port = cmp.Or(o.Port, cfg.Port%65535+1)
 	if verify {
 		return verifyBackup(ctx, a, cfg, o)
@@ -79,7 +77,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o restore.S
 		a.Printf("Note: the primary's latest WAL may not be archived yet: %s.\n", session.Printable(err.Error()))
 	}
 	var g pgmgr.Gauge
-	stop := reportProgress(ctx, a, &g)
+	stop := backup.ReportProgress(ctx, a, &g)
 	s, err := restore.RestoreInto(ctx, cfg, o, &g, a.Env.Log)
 	stop()
 	switch {
@@ -104,7 +102,7 @@ func restoreInto(ctx context.Context, a *session.App, args []string, o restore.S
 	for note := range strings.Lines(s.Notes) {
 		a.Printf("Note: %s.\n", strings.TrimSpace(note))
 	}
-	printWarning(a, s.Result)
+	backup.PrintWarning(a, s.Result)
 	if s.Gap != "" {
 		a.Printf("The copy lacks the latest transactions: %s.\n", s.Gap)
 	}
@@ -122,49 +120,12 @@ func besideMember(a *session.App, args []string, dir string) (*config.Config, er
 	case len(args) > 0 && args[0] != c.Scope:
 		return nil, session.Fail("The configuration is that of cluster %s, not %s: give the file of one of its members by -c", c.Scope, args[0])
 	}
-	if err := BecomeOwner(c.Postgres.DataDir, dir); err != nil {
+	if err := backup.BecomeOwner(c.Postgres.DataDir, dir); err != nil {
 		return nil, err
 	}
 	if errors.Is(unix.Access(restore.NearestExisting(dir), unix.W_OK), os.ErrPermission) {
 		return nil, session.Fail("Nothing was restored: the copy runs as %s, who cannot write to %s. Choose another place, such as /var/tmp/copy",
-			ownerOf(c.Postgres.DataDir), session.Printable(dir))
+			backup.OwnerOf(c.Postgres.DataDir), session.Printable(dir))
 	}
 	return c, nil
-}
-
-// LocalServer is what a restore needs of this host's member. The dynamic configuration is read from its copy in the data directory.
-func LocalServer(ctx context.Context, c *config.Config) pgmgr.Config {
-	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are used, and a backup of another version is refused
-	shared, err := os.ReadFile(filepath.Join(c.Postgres.DataDir, "patroni.dynamic.json"))
-	d, problems := config.ParseDynamic(shared)
-	if err != nil || config.Errors(problems) != nil {
-		d, _ = config.ParseDynamic(c.Bootstrap.DCS) // `config validate` reports its problems
-	}
-	s, _ := config.Effective(c, d, 0)
-	return s.ForRestore(c, ownerOf(s.Postgres.DataDir))
-}
-
-// reportProgress prints each new step, and how far it is every ten seconds, until stop is called.
-func reportProgress(ctx context.Context, a *session.App, g *pgmgr.Gauge) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var telling sync.WaitGroup
-	telling.Go(func() {
-		step, told := "", a.Env.Now()
-		for routines.Pause(ctx, time.Second); ctx.Err() == nil; routines.Pause(ctx, time.Second) {
-			h := g.Look()
-			if h.Step == "" || h.Step == step && a.Env.Now().Sub(told) < 10*time.Second {
-				continue
-			}
-			step, told = h.Step, a.Env.Now()
-			switch {
-			case h.Of > 0:
-				a.Printf("%s: %s of %s\n", step, events.Size(h.Bytes), events.Size(h.Of))
-			case h.Bytes > 0:
-				a.Printf("%s: %s\n", step, events.Size(h.Bytes))
-			default:
-				a.Println(step)
-			}
-		}
-	})
-	return func() { cancel(); telling.Wait() }
 }

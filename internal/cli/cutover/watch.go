@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/backup"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -173,19 +174,12 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.App.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
 	}
 	if !ch.Back {
-		printWarning(s.App, ch.Result)
+		backup.PrintWarning(s.App, ch.Result)
 	}
 	if ch.Back && !back {
 		return session.Fail("The %s was rolled back: %s", ch.Kind, cmp.Or(session.Printable(story.Gist(ch.Failure)), "--revert was requested"))
 	}
 	return nil
-}
-
-// printWarning prints the warning in a restore's result, if it has one.
-func printWarning(a *session.App, result string) {
-	if _, warning, found := strings.Cut(result, events.ResultWarning); found {
-		a.Printf("Warning: %s.\n", session.Printable(warning))
-	}
 }
 
 // archiveAdvice says what is left to do for the archive and the backups, after an upgrade or its rollback.

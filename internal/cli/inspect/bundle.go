@@ -22,7 +22,8 @@ import (
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/internal/base/logging"
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/replay"
 )
 
@@ -38,12 +39,12 @@ func supportBundleCommand(a *session.App) *cobra.Command {
 			"Passwords, tokens and your own commands are replaced by ***. Names, addresses and paths are not. PostgreSQL's\n" +
 			"log is left out, because it may contain your data.",
 		Example: "  regent support-bundle --since 2h",
-		Args:    session.NoArgs,
+		Args:    cmdline.NoArgs,
 	}
 	cmd.Flags().StringVar(&q.since, "since", "24h", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
 	cmd.Flags().StringVarP(&output, "output", "o", "", "write to this new `FILE`; by default regent-support-TIME.tar.gz")
-	a.TargetFlags(cmd)
-	cmd.RunE = a.Run(func(ctx context.Context, _ []string) error {
+	cmdline.TargetFlags(a, cmd)
+	cmd.RunE = cmdline.Run(a, func(ctx context.Context, _ []string) error {
 		since, err := parseTime(q.since, a.Env.Now())
 		if err != nil {
 			return err

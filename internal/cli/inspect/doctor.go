@@ -11,8 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 	agents "github.com/pgregent/regent/internal/cutover"
@@ -56,18 +57,18 @@ func doctorCommand(a *session.App) *cobra.Command {
 		Args: func(cmd *cobra.Command, args []string) error {
 			for _, name := range skip {
 				if !slices.Contains(doctor.Checks(), name) {
-					return session.Usage(cmd, "Invalid value for '--skip': '%s' is not one of %s.", name, strings.Join(doctor.Checks(), ", "))
+					return cmdline.Usage(cmd, "Invalid value for '--skip': '%s' is not one of %s.", name, strings.Join(doctor.Checks(), ", "))
 				}
 			}
-			return session.NoArgs(cmd, args)
+			return cmdline.NoArgs(cmd, args)
 		},
-		RunE: a.Run(func(ctx context.Context, _ []string) error {
+		RunE: cmdline.Run(a, func(ctx context.Context, _ []string) error {
 			report := diagnose(ctx, a, skip)
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			if format == "pretty" {
-				screen := a.ScreenOf(a.Env.Out)
+				screen := cmdline.ScreenOf(a, a.Env.Out)
 				a.Printf("%s", screen.Paint(session.Printable(report.Text(screen.Wrap))))
 			} else if err := json.NewEncoder(a.Env.Out).Encode(report); err != nil {
 				return fmt.Errorf("print the report: %w", err)
@@ -75,10 +76,10 @@ func doctorCommand(a *session.App) *cobra.Command {
 			return &session.ExitError{Code: report.ExitCode()}
 		}),
 	}
-	cmd.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
 	cmd.Flags().StringSliceVar(&skip, "skip", nil, "comma-separated `CHECKS` to leave out")
 	_ = cmd.RegisterFlagCompletionFunc("skip", cobra.FixedCompletions(doctor.Checks(), cobra.ShellCompDirectiveNoFileComp)) // defined above
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

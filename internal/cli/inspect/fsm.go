@@ -8,11 +8,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func fsmGroup(a *session.App) *cobra.Command {
-	cmd := session.Group(&cobra.Command{
+	cmd := cmdline.Group(&cobra.Command{
 		Use:   "fsm COMMAND",
 		Short: "Show the agent's state machine",
 		Long:  "Show the phases of the agent's state machine, and the transitions between them.",
@@ -21,8 +22,8 @@ func fsmGroup(a *session.App) *cobra.Command {
 	graph := &cobra.Command{
 		Use:   "graph [OPTIONS]",
 		Short: "Draw the phases and transitions",
-		Args:  session.NoArgs,
-		RunE: a.Run(func(context.Context, []string) error {
+		Args:  cmdline.NoArgs,
+		RunE: cmdline.Run(a, func(context.Context, []string) error {
 			drawing := fsm.Mermaid()
 			if format == "dot" {
 				drawing = fsm.Dot()
@@ -31,13 +32,13 @@ func fsmGroup(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	graph.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"mermaid", "dot"}), "format", "f", "drawing language: mermaid or dot")
+	graph.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"mermaid", "dot"}), "format", "f", "drawing language: mermaid or dot")
 	tableFormat := "pretty"
 	list := &cobra.Command{
 		Use:   "table [OPTIONS]",
 		Short: "Print the transition table, with the reason for each transition",
-		Args:  session.NoArgs,
-		RunE: a.Run(func(context.Context, []string) error {
+		Args:  cmdline.NoArgs,
+		RunE: cmdline.Run(a, func(context.Context, []string) error {
 			if tableFormat == "markdown" {
 				a.Printf("%s", fsm.Markdown())
 				return nil
@@ -46,7 +47,7 @@ func fsmGroup(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	list.Flags().VarP(session.NewChoice(&tableFormat, "FORMAT", []string{"pretty", "markdown"}), "format", "f",
+	list.Flags().VarP(cmdline.NewChoice(&tableFormat, "FORMAT", []string{"pretty", "markdown"}), "format", "f",
 		"output format: pretty or markdown")
 	cmd.AddCommand(graph, list)
 	return cmd

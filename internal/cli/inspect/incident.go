@@ -15,8 +15,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/chronicle"
@@ -42,17 +43,17 @@ func incidentCommand(a *session.App) *cobra.Command {
 			"The members are asked through their REST API. If the DCS is down, the command asks the members that this\n" +
 			"host's journal knows. For a member whose agent is down, give a copy of its journal with --dir.",
 		Example: "  regent incident --since 03:00\n  regent incident --since 12h --until 11h -o night.html",
-		Args:    session.AtMostOneArg,
+		Args:    cmdline.AtMostOneArg,
 	}
 	f := cmd.Flags()
 	f.StringVar(&q.since, "since", "24h", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
 	f.StringVar(&q.until, "until", "", "up to this `TIME`; by default now")
 	f.StringArrayVar(&q.dirs, "dir", nil, "also read the journal in this `DIRECTORY`; may be repeated")
-	f.VarP(session.NewChoice(&format, "FORMAT", []string{"markdown", "html"}), "format", "f",
+	f.VarP(cmdline.NewChoice(&format, "FORMAT", []string{"markdown", "html"}), "format", "f",
 		"markdown, or html with a timeline of the roles (default: by the extension of the output file)")
 	f.StringVarP(&output, "output", "o", "", "write to this `FILE`")
-	a.TargetFlags(cmd)
-	cmd.RunE = a.Run(func(ctx context.Context, args []string) error {
+	cmdline.TargetFlags(a, cmd)
+	cmd.RunE = cmdline.Run(a, func(ctx context.Context, args []string) error {
 		w, err := findSources(ctx, a, strings.Join(args, ""))
 		if err != nil {
 			return err

@@ -15,26 +15,27 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
 func journalGroup(a *session.App) *cobra.Command {
-	cmd := session.Group(&cobra.Command{
+	cmd := cmdline.Group(&cobra.Command{
 		Use:   "journal COMMAND",
 		Short: "Read, check and replay an agent's journal",
 		Long: "Read, check and replay the journal in which an agent on this host records every event and decision. The\n" +
 			"journal's directory comes from --dir or from the configuration file. The agent may be running.",
 	})
-	a.FileFlag(cmd)
+	cmdline.FileFlag(a, cmd)
 	cmd.AddCommand(journalShowCommand(a), journalVerifyCommand(a), journalReplayCommand(a))
 	return cmd
 }
 
 // journalDirFlags adds --dir and -c, and returns a function that finds the journal's directory.
 func journalDirFlags(a *session.App, cmd *cobra.Command) func() (string, error) {
-	a.FileFlag(cmd)
+	cmdline.FileFlag(a, cmd)
 	return journalDirFlag(a, cmd)
 }
 
@@ -91,18 +92,18 @@ func journalShowCommand(a *session.App) *cobra.Command {
 		Long: "Show the journal, one event a line: the time, the record's number and what happened. After => come the phase,\n" +
 			"the reason, and the actions in brackets. A series of events that changed nothing is shown as one line, unless\n" +
 			"you give --all.",
-		Args: session.NoArgs,
+		Args: cmdline.NoArgs,
 	}
 	f := cmd.Flags()
 	f.BoolVarP(&o.all, "all", "a", false, "leave nothing out")
 	f.IntVarP(&o.last, "last", "n", 0, "only the last `N` lines")
 	f.StringVar(&o.since, "since", "", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
 	f.StringVar(&o.until, "until", "", "up to this `TIME`")
-	f.VarP(session.NewChoice(&o.format, "FORMAT", []string{"pretty", "json"}), "format", "f",
+	f.VarP(cmdline.NewChoice(&o.format, "FORMAT", []string{"pretty", "json"}), "format", "f",
 		"output format: pretty, or json (one object a line)")
 	f.BoolVar(&o.steps, "steps", false, "show the steps of upgrades and restores instead")
 	dir := journalDirFlags(a, cmd)
-	cmd.RunE = a.Run(func(ctx context.Context, _ []string) error {
+	cmd.RunE = cmdline.Run(a, func(ctx context.Context, _ []string) error {
 		path, err := dir()
 		if err != nil {
 			return err
@@ -246,10 +247,10 @@ func journalVerifyCommand(a *session.App) *cobra.Command {
 		Use:   "verify [OPTIONS]",
 		Short: "Check the journal's checksums, numbering and snapshots",
 		Long:  "Check that no record is damaged or missing. Gaps that the agent has marked are listed, and are not an error.",
-		Args:  session.NoArgs,
+		Args:  cmdline.NoArgs,
 	}
 	dir := journalDirFlags(a, cmd)
-	cmd.RunE = a.Run(func(context.Context, []string) error {
+	cmd.RunE = cmdline.Run(a, func(context.Context, []string) error {
 		path, err := dir()
 		if err != nil {
 			return err
@@ -307,11 +308,11 @@ func journalReplayCommand(a *session.App) *cobra.Command {
 		Long: "Run the journal's events through the state machine again, and compare each decision with the recorded one. The\n" +
 			"output names each build of Regent that wrote to the journal. Decisions of other builds, which may have had\n" +
 			"other rules or transitions, are counted but not compared.",
-		Args: session.NoArgs,
+		Args: cmdline.NoArgs,
 	}
 	dir := journalDirFlags(a, cmd)
 	every := cmd.Flags().Bool("any", false, "also compare the decisions of other builds")
-	cmd.RunE = a.Run(func(context.Context, []string) error {
+	cmd.RunE = cmdline.Run(a, func(context.Context, []string) error {
 		path, err := dir()
 		if err != nil {
 			return err

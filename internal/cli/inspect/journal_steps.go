@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/explain/story"
 )

@@ -2,7 +2,7 @@ package inspect
 
 import (
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // secretsOf returns a scrubber for the configuration file's secrets, which a journal of an earlier release may contain.

@@ -13,7 +13,8 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -24,17 +25,17 @@ func slotsCommand(a *session.App) *cobra.Command {
 		Short: "Show the replication slots, and on which members they would survive a failover",
 		Long: "Show each replication slot of the leader: its consumer, its lag, the WAL that it retains, and the members on\n" +
 			"which it would survive a failover. Slots whose consumers have missed changes are listed below the table.",
-		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 			if acknowledged != "" {
 				return acknowledgeLoss(ctx, s, acknowledged)
 			}
 			return showSlots(ctx, s, format)
 		}),
 	}
-	cmd.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
 	cmd.Flags().StringVar(&acknowledged, "acknowledge", "", "end the alarm for this `SLOT`, whose consumer has missed changes")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

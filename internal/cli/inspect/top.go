@@ -17,7 +17,8 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health/activity"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -42,12 +43,12 @@ func topCommand(a *session.App) *cobra.Command {
 			"On a terminal it refreshes every two seconds. Space holds the screen, and q quits and leaves it there. In a pipe\n" +
 			"it prints once. It logs in as `regent query` does, and needs a superuser.",
 		Example: "  regent top\n  regent top -m pg2 -f json",
-		Args:    session.AtMostOneArg,
+		Args:    cmdline.AtMostOneArg,
 	}
 	cmd.Flags().StringVarP(&t.member, "member", "m", "", "the member of this `NAME`, instead of the leader")
-	cmd.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
-	a.TargetFlags(cmd)
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
+	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.TargetFlags(a, cmd)
+	cmd.RunE = cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 		t.Session, t.query = s, append(append(a.TargetOptions(), "query"), cmd.Flags().Args()...)
 		defer t.logOut()
 		summary, err := t.look(ctx, firstLook)

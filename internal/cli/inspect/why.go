@@ -13,8 +13,9 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health/planned"
 )
@@ -47,7 +48,7 @@ func whyCommand(a *session.App) *cobra.Command {
 			"earlier changes of phase.\n\n" +
 			"Without --member, the command asks the agent of the configuration file. If that agent is not running, or if\n" +
 			"you give --dir, it reads the journal instead.",
-		Args: session.NoArgs,
+		Args: cmdline.NoArgs,
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.at, "at", "", "the `TIME` to explain: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago; by default now")
@@ -55,8 +56,8 @@ func whyCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.details, "details", false, "show everything on a terminal too, with the rejected rules")
 	o.dir = journalDirFlag(a, cmd)
 	o.given = func() bool { return f.Changed("dir") }
-	a.TargetFlags(cmd)
-	cmd.RunE = a.Run(func(ctx context.Context, _ []string) error { return explain(ctx, a, o) })
+	cmdline.TargetFlags(a, cmd)
+	cmd.RunE = cmdline.Run(a, func(ctx context.Context, _ []string) error { return explain(ctx, a, o) })
 	return cmd
 }
 
@@ -119,7 +120,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 // printAnswer keeps the answer on one screen of a terminal.
 func printAnswer(a *session.App, answer story.Answer, o whyOptions, when time.Time) {
 	if a.Env.Terminal && !o.details {
-		a.Printf("%s", a.ScreenOf(a.Env.Out).Paint(answer.Screen(when.Location())))
+		a.Printf("%s", cmdline.ScreenOf(a, a.Env.Out).Paint(answer.Screen(when.Location())))
 		return
 	}
 	a.Printf("%s", answer.Text(when.Location()))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/cli/clitest"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/story"
 )

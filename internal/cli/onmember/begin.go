@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/remote"
 	"github.com/pgregent/regent/internal/provision/spec"
 )

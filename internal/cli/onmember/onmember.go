@@ -19,7 +19,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
 )
@@ -66,7 +67,7 @@ func Wrap(a *session.App, cmd *cobra.Command, line []string) {
 		case c.plan != nil:
 			return c.run(cmd.Context())
 		case c.on != "":
-			return session.Usage(cmd, "--on is for a command that asks a cluster, beside the directory of `regent init`, and without -c or -d.")
+			return cmdline.Usage(cmd, "--on is for a command that asks a cluster, beside the directory of `regent init`, and without -c or -d.")
 		}
 		return here(cmd, args)
 	}

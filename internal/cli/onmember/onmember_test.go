@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/internal/cli"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // TestMain is Regent on all hosts, if a test has started it. On a member, the commands only show what they have got.

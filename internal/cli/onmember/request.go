@@ -13,7 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/dbimport"
 )
 
@@ -73,7 +74,7 @@ func (c *call) prepare() error {
 		variables += " PGPORT PGSSLMODE PGSSLROOTCERT PGSSLCERT PGSSLKEY PGSSLCRL"
 		password, err := dbimport.SourcePassword(c.args[0], c.app.Variable)
 		if err != nil {
-			return session.Usage(c.cmd, "Invalid value for SOURCE: %v.", err)
+			return cmdline.Usage(c.cmd, "Invalid value for SOURCE: %v.", err)
 		}
 		c.Environ = append(c.Environ, "PGPASSWORD="+password)
 	}
@@ -96,9 +97,9 @@ func (c *call) prepareOptions() error {
 	case c.option("dir") != "":
 		return c.refuse("--dir", "copy the directory to a member, and run the command there")
 	case c.option("schedule") != "":
-		return session.Usage(c.cmd, "--schedule is for a service on each member.")
+		return cmdline.Usage(c.cmd, "--schedule is for a service on each member.")
 	case c.name() == "restore" && into != "" && !filepath.IsAbs(into):
-		return session.Usage(c.cmd, "--into is a directory on a member, so give its whole path.")
+		return cmdline.Usage(c.cmd, "--into is a directory on a member, so give its whole path.")
 	}
 	for _, name := range []string{"file", "apply", "replace"} {
 		if file := c.option(name); file != "" {
@@ -115,7 +116,7 @@ func (c *call) prepareOptions() error {
 }
 
 func (c *call) refuse(option, advice string) error {
-	return session.Usage(c.cmd, "%s names a file on this computer, but the command runs on a member: %s.", option, advice)
+	return cmdline.Usage(c.cmd, "%s names a file on this computer, but the command runs on a member: %s.", option, advice)
 }
 
 // send returns the name under which the command can read a file of this computer.

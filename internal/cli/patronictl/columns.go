@@ -6,7 +6,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // column is one column of list.

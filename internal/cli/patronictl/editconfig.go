@@ -14,7 +14,8 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -33,8 +34,8 @@ func editConfigCommand(a *session.App) *cobra.Command {
 		Long: "Change the dynamic configuration, which all members share. Give the changes as options or in a file, or edit\n" +
 			"them in $EDITOR. The command shows the difference before it applies it. It never overwrites a change that\n" +
 			"somebody else has made in the meantime.",
-		Args: session.AtMostOneArg,
-		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			return editConfig(ctx, s, c, o)
 		}),
 	}
@@ -45,7 +46,7 @@ func editConfigCommand(a *session.App) *cobra.Command {
 	f.StringVar(&o.apply, "apply", "", "`FILE` with changes to merge; - for stdin")
 	f.StringVar(&o.replace, "replace", "", "`FILE` with the whole configuration; - for stdin")
 	f.BoolVar(&o.force, "force", false, "ask nothing")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health/planned"
 	"github.com/pgregent/regent/internal/provision/spec"

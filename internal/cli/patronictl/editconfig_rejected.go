@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/health"
 )

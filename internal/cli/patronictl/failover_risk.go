@@ -5,7 +5,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // warnOfLoss warns if a failover in synchronous mode may lose acknowledged commits. It goes to stderr: scripts read stdout as

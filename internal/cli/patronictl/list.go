@@ -12,7 +12,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func formats() []string { return []string{"pretty", "tsv", "json", "yaml", "yml"} }
@@ -37,12 +38,12 @@ func listCommand(a *session.App) *cobra.Command {
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if acknowledged == "" {
-			return a.Run(func(ctx context.Context, args []string) error { return showMembers(ctx, a, args, o) })(cmd, args)
+			return cmdline.Run(a, func(ctx context.Context, args []string) error { return showMembers(ctx, a, args, o) })(cmd, args)
 		}
-		if err := session.AtMostOneArg(cmd, args); err != nil {
+		if err := cmdline.AtMostOneArg(cmd, args); err != nil {
 			return err
 		}
-		return a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		return cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			return acknowledgeLostWAL(ctx, s, c, events.NodeName(acknowledged))
 		})(cmd, args)
 	}
@@ -51,9 +52,9 @@ func listCommand(a *session.App) *cobra.Command {
 		"dismiss the note on the WAL that this `MEMBER` lost when it rejoined; the copy of that WAL stays")
 	f.BoolVarP(&o.extended, "extended", "e", false, "also show the columns that are empty for all members")
 	f.BoolVarP(&o.timestamp, "timestamp", "t", false, "print the time first")
-	f.VarP(session.NewChoice(&o.format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
+	f.VarP(cmdline.NewChoice(&o.format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
 	watchFlags(cmd, &o)
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -63,10 +64,10 @@ func topologyCommand(a *session.App) *cobra.Command {
 		Use:   "topology [OPTIONS] [CLUSTER_NAMES]...",
 		Short: "Show which member streams from which",
 		Long:  "List the members of a cluster as a tree: who replicates from whom.",
-		RunE:  a.Run(func(ctx context.Context, args []string) error { return showMembers(ctx, a, args, o) }),
+		RunE:  cmdline.Run(a, func(ctx context.Context, args []string) error { return showMembers(ctx, a, args, o) }),
 	}
 	watchFlags(cmd, &o)
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

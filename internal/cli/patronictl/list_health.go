@@ -4,7 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -46,7 +47,7 @@ func tellHealthWithoutStore(ctx context.Context, a *session.App, scope string, o
 
 func printHealth(a *session.App, verdict health.Assessment, told []health.Code) {
 	show := func(p health.Problem) bool { return p.Severity >= health.Warning && !slices.Contains(told, p.Code) }
-	screen := a.ScreenOf(a.Env.Err)
+	screen := cmdline.ScreenOf(a, a.Env.Err)
 	for _, line := range verdict.Lines(show) {
 		a.Errorf("%s\n", screen.Line(" "+session.Printable(line)))
 	}

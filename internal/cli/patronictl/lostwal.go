@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // acknowledgeLostWAL has a member stop reporting the WAL that it lost when it rejoined.

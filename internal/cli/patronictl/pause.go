@@ -11,7 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func pauseCommand(a *session.App) *cobra.Command {
@@ -33,12 +34,12 @@ func resumeCommand(a *session.App) *cobra.Command {
 
 func maintenanceCommand(a *session.App, cmd *cobra.Command, on bool) *cobra.Command {
 	wait := false
-	cmd.Args = session.AtMostOneArg
-	cmd.RunE = a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+	cmd.Args = cmdline.AtMostOneArg
+	cmd.RunE = cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 		return setMaintenance(ctx, s, c, on, wait)
 	})
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members have seen the change")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

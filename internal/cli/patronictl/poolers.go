@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
 

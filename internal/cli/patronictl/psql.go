@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // PsqlCommand returns `regent psql`. patronictl has no such command, but it logs in as its query does.
@@ -29,7 +30,7 @@ func PsqlCommand(a *session.App) *cobra.Command {
 			if slices.Equal(args, []string{"--help"}) || slices.Equal(args, []string{"-h"}) {
 				return cmd.Help()
 			}
-			return a.On(func(ctx context.Context, s *session.Session) error { return runPsql(ctx, s, args) })(cmd, nil)
+			return cmdline.On(a, func(ctx context.Context, s *session.Session) error { return runPsql(ctx, s, args) })(cmd, nil)
 		},
 	}
 }

@@ -15,7 +15,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // queryOptions is what to ask of which member's PostgreSQL, and as whom.
@@ -37,8 +38,8 @@ func queryCommand(a *session.App) *cobra.Command {
 			"The command logs in as the superuser of the configuration file. It uses libpq's variables and ~/.pgpass\n" +
 			"instead if you give -U, PGUSER or PGSERVICE, or call it as patronictl. To name the configuration file or the\n" +
 			"DCS, put -c or -d before the word query.",
-		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 			if err := completeQuery(ctx, a, &o); err != nil {
 				return err
 			}
@@ -48,9 +49,9 @@ func queryCommand(a *session.App) *cobra.Command {
 	f := cmd.Flags()
 	f.StringVarP(&o.sql, "command", "c", "", "the `SQL` to run")
 	f.StringVarP(&o.file, "file", "f", "", "`FILE` with the SQL to run; - for stdin")
-	f.Var(session.NewChoice(&o.format, "FORMAT", formats()), "format", "output format: pretty, tsv, json or yaml")
+	f.Var(cmdline.NewChoice(&o.format, "FORMAT", formats()), "format", "output format: pretty, tsv, json or yaml")
 	f.StringVar(&o.delimiter, "delimiter", "\t", "`TEXT` between the columns of tsv")
-	f.VarP(session.NewChoice(&o.role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6], ", "))
+	f.VarP(cmdline.NewChoice(&o.role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6], ", "))
 	f.StringVarP(&o.member, "member", "m", "", "the member of this `NAME`")
 	f.StringVarP(&o.user, "username", "U", "", "log in as this `USER`")
 	f.BoolVar(&o.askPassword, "password", false, "ask for the password")

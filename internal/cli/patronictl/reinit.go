@@ -12,8 +12,9 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -34,7 +35,7 @@ func reinitCommand(a *session.App) *cobra.Command {
 		sel.names = names
 		return reinit(ctx, s, sel, fromLeader, wait)
 	})
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

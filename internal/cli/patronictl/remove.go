@@ -8,8 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/cli/store"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func removeCommand(a *session.App) *cobra.Command {
@@ -29,37 +30,37 @@ func removeCommand(a *session.App) *cobra.Command {
 			"members expect it again when its sidecar next connects.",
 	}
 	f := cmd.Flags()
-	f.VarP(session.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format of the members: pretty, tsv, json or yaml")
+	f.VarP(cmdline.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format of the members: pretty, tsv, json or yaml")
 	f.StringVarP(&name, "member", "m", "", "remove only the member of this `NAME`")
 	f.StringVar(&pooler, "pooler", "", "remove only the missing PgBouncer of this `NAME`")
 	f.BoolVar(&force, "force", false, "with --member: do not ask for confirmation")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.Changed("member") && name == "": // a script's empty variable must not mean the whole cluster
-			return session.Usage(cmd, "Option '--member' requires an argument.")
+			return cmdline.Usage(cmd, "Option '--member' requires an argument.")
 		case f.Changed("pooler") && pooler == "":
-			return session.Usage(cmd, "Option '--pooler' requires an argument.")
+			return cmdline.Usage(cmd, "Option '--pooler' requires an argument.")
 		case name != "" && pooler != "":
-			return session.Usage(cmd, "Give either '--member' or '--pooler', not both.")
+			return cmdline.Usage(cmd, "Give either '--member' or '--pooler', not both.")
 		case name != "" || pooler != "":
-			return session.AtMostOneArg(cmd, args)
+			return cmdline.AtMostOneArg(cmd, args)
 		case force:
-			return session.Usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is never removed without confirmation.")
+			return cmdline.Usage(cmd, "Option '--force' goes with '--member' only: a whole cluster is never removed without confirmation.")
 		case len(args) == 1 && strings.Trim(args[0], "/.") == "":
-			return session.Usage(cmd, "Invalid value for 'CLUSTER_NAME': '%s' names no cluster.", args[0])
+			return cmdline.Usage(cmd, "Invalid value for 'CLUSTER_NAME': '%s' names no cluster.", args[0])
 		}
-		return session.ExactlyOneArg("CLUSTER_NAME")(cmd, args)
+		return cmdline.ExactlyOneArg("CLUSTER_NAME")(cmd, args)
 	}
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
+	cmd.RunE = cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 		if pooler != "" {
 			return removePooler(ctx, s, pooler)
 		}
 		if name != "" {
-			return store.RemoveMember(ctx, s, events.NodeName(name), force)
+			return s.RemoveMember(ctx, events.NodeName(name), force)
 		}
 		return removeCluster(ctx, s, format)
 	})
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

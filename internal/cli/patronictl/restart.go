@@ -14,9 +14,10 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/rolling"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/rolling"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // restartOptions is an operator's request that servers are restarted.
@@ -42,7 +43,7 @@ func restartCommand(a *session.App) *cobra.Command {
 		Args: atLeastCluster,
 	}
 	f := cmd.Flags()
-	f.VarP(session.NewChoice(&o.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	f.VarP(cmdline.NewChoice(&o.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
 	f.BoolVar(&o.any, "any", false, "restart any one of the matching members")
 	f.StringVar(&o.scheduled, "scheduled", "", "`TIME` of the restart (default: now)")
 	f.StringVar(&o.version, "pg-version", "", "only servers older than this `VERSION`")
@@ -59,7 +60,7 @@ func restartCommand(a *session.App) *cobra.Command {
 		}
 		return restart(ctx, s, o)
 	})
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -67,9 +68,9 @@ func restartCommand(a *session.App) *cobra.Command {
 func rollingRestart(ctx context.Context, s *session.Session, cmd *cobra.Command, o restartOptions) error {
 	switch {
 	case o.any || o.scheduled != "" && o.scheduled != "now":
-		return session.Usage(cmd, "A rolling restart goes with neither --any nor --scheduled.")
+		return cmdline.Usage(cmd, "A rolling restart goes with neither --any nor --scheduled.")
 	case o.resume && (len(o.names) > 0 || o.role != "" || o.pending || o.version != ""):
-		return session.Usage(cmd,
+		return cmdline.Usage(cmd,
 			"--resume takes the members of the restart that was stopped: leave out names, --role, --pending and --pg-version.")
 	}
 	return rolling.Restart(ctx, s, rolling.RestartOptions{
@@ -85,7 +86,7 @@ func rollingRestart(ctx context.Context, s *session.Session, cmd *cobra.Command,
 func onMembers(
 	a *session.App, work func(ctx context.Context, s *session.Session, names []string) error,
 ) func(*cobra.Command, []string) error {
-	return a.Run(func(ctx context.Context, args []string) error {
+	return cmdline.Run(a, func(ctx context.Context, args []string) error {
 		return a.With(ctx, args[0], func(s *session.Session) error { return work(ctx, s, args[1:]) })
 	})
 }
@@ -232,13 +233,13 @@ func reloadCommand(a *session.App) *cobra.Command {
 		Long:  "Make members read their configuration file again, as SIGHUP does.",
 		Args:  atLeastCluster,
 	}
-	cmd.Flags().VarP(session.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	cmd.Flags().VarP(cmdline.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
 	cmd.Flags().BoolVar(&sel.force, "force", false, "ask nothing")
 	cmd.RunE = onMembers(a, func(ctx context.Context, s *session.Session, names []string) error {
 		sel.names = names
 		return reload(ctx, s, sel)
 	})
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -290,15 +291,15 @@ func flushCommand(a *session.App) *cobra.Command {
 		Long:  "Cancel the members' scheduled restarts, or the cluster's scheduled switchover.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 {
-				return session.Usage(cmd, "Missing argument '{restart|switchover}'. Choose from:\n\trestart,\n\tswitchover")
+				return cmdline.Usage(cmd, "Missing argument '{restart|switchover}'. Choose from:\n\trestart,\n\tswitchover")
 			}
 			if last := args[len(args)-1]; last != "restart" && last != "switchover" {
-				return session.Usage(cmd, "Invalid value for '{restart|switchover}': '%s' is not one of 'restart', 'switchover'.", last)
+				return cmdline.Usage(cmd, "Invalid value for '{restart|switchover}': '%s' is not one of 'restart', 'switchover'.", last)
 			}
 			return nil
 		},
 	}
-	cmd.Flags().VarP(session.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	cmd.Flags().VarP(cmdline.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
 	cmd.Flags().BoolVar(&sel.force, "force", false, "ask nothing")
 	cmd.RunE = onMembers(a, func(ctx context.Context, s *session.Session, args []string) error {
 		what := args[len(args)-1]
@@ -308,7 +309,7 @@ func flushCommand(a *session.App) *cobra.Command {
 		}
 		return flushRestarts(ctx, s, sel)
 	})
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

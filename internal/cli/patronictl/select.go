@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // selection is which members an operator means, by name or by role.
@@ -21,7 +22,7 @@ type selection struct {
 // atLeastCluster wants the cluster's name, and takes members' names after it.
 func atLeastCluster(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return session.Usage(cmd, "Missing argument 'CLUSTER_NAME'.")
+		return cmdline.Usage(cmd, "Missing argument 'CLUSTER_NAME'.")
 	}
 	return nil
 }

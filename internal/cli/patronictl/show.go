@@ -14,8 +14,9 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func historyCommand(a *session.App) *cobra.Command {
@@ -24,8 +25,8 @@ func historyCommand(a *session.App) *cobra.Command {
 		Use:   "history [OPTIONS] [CLUSTER_NAME]",
 		Short: "Show the history of failovers/switchovers",
 		Long:  "Show each change of the primary: the timeline, where it ended, and who became the next leader.",
-		Args:  session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		Args:  cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 			c, err := s.Look(ctx)
 			if err != nil {
 				return err
@@ -34,8 +35,8 @@ func historyCommand(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().VarP(session.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
-	a.TargetFlags(cmd)
+	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -82,8 +83,8 @@ func showConfigCommand(a *session.App) *cobra.Command {
 		Use:   "show-config [OPTIONS] [CLUSTER_NAME]",
 		Short: "Show cluster configuration",
 		Long:  "Show the dynamic configuration, which all members share, as YAML.",
-		Args:  session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		Args:  cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 			c, err := s.Look(ctx)
 			if err != nil {
 				return err
@@ -94,7 +95,7 @@ func showConfigCommand(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -107,8 +108,8 @@ func dsnCommand(a *session.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dsn [OPTIONS] [CLUSTER_NAME]",
 		Short: "Print the host and port of the leader, or of another member",
-		Args:  session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error {
+		Args:  cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 			if role != "" && name != "" {
 				return session.Fail("--role and --member are mutually exclusive options")
 			}
@@ -123,10 +124,10 @@ func dsnCommand(a *session.App) *cobra.Command {
 			return session.Fail("Can not find a suitable member")
 		}),
 	}
-	cmd.Flags().VarP(session.NewChoice(&role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6],
+	cmd.Flags().VarP(cmdline.NewChoice(&role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6],
 		", "))
 	cmd.Flags().StringVarP(&name, "member", "m", "", "the member of this `NAME`")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -163,7 +164,7 @@ func versionCommand(a *session.App) *cobra.Command {
 		Short: "Show the version of this command, or of a cluster's members",
 		Long: "Print this binary's version. With a cluster's name, also print for each member the versions of Regent and\n" +
 			"PostgreSQL, and the version of Patroni that it is compatible with.",
-		RunE: a.Run(func(ctx context.Context, args []string) error {
+		RunE: cmdline.Run(a, func(ctx context.Context, args []string) error {
 			own := a.Env.Version
 			if a.AsPatronictl() {
 				own = fsm.PatroniVersion // scripts compare it
@@ -175,7 +176,7 @@ func versionCommand(a *session.App) *cobra.Command {
 			return a.With(ctx, args[0], func(s *session.Session) error { return showVersions(ctx, s, args[1:]) })
 		}),
 	}
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

@@ -15,7 +15,8 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // conversion is a cluster's demotion to a standby cluster, or its promotion.
@@ -47,7 +48,7 @@ func demoteClusterCommand(a *session.App) *cobra.Command {
 		"restore_command":   f.String("restore-command", "", "the `COMMAND` that fetches the remote's WAL from an archive"),
 		"primary_slot_name": f.String("primary-slot-name", "", "the remote's `SLOT` to stream through"),
 	}
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
+	cmd.RunE = cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 		if *given["host"]+*given["port"]+*given["restore_command"] == "" {
 			return session.Fail("At least --host, --port or --restore-command should be specified")
 		}
@@ -71,7 +72,7 @@ func promoteClusterCommand(a *session.App) *cobra.Command {
 			"remote or another member has WAL that the standby leader lacks.")
 	ignore := cmd.Flags().Bool("ignore-remote", false,
 		"skip the checks of the remote, and of members that are down; this can cause split brain and lose commits")
-	cmd.RunE = a.On(func(ctx context.Context, s *session.Session) error {
+	cmd.RunE = cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 		t.body = map[string]any{"ignore_remote": *ignore}
 		return runConversion(ctx, s, t)
 	})
@@ -79,10 +80,10 @@ func promoteClusterCommand(a *session.App) *cobra.Command {
 }
 
 func conversionCommand(a *session.App, t *conversion, short, long string) *cobra.Command {
-	cmd := &cobra.Command{Use: t.verb + "-cluster [OPTIONS] [CLUSTER_NAME]", Short: short, Long: long, Args: session.AtMostOneArg}
+	cmd := &cobra.Command{Use: t.verb + "-cluster [OPTIONS] [CLUSTER_NAME]", Short: short, Long: long, Args: cmdline.AtMostOneArg}
 	cmd.Flags().BoolVar(&t.force, "force", false, "don't ask")
 	cmd.Flags().IntVar(&t.seconds, "timeout", 300, "how many `SECONDS` to wait for the leader's new role")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

@@ -14,8 +14,9 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health/planned"
 )
 
@@ -41,7 +42,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 			"are disconnected, and unlogged tables are emptied. The command asks for any value that the options do not give,\n" +
 			"and for confirmation.",
 		Args: m.checkArgs,
-		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		RunE: cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			if m.dryRun {
 				return dryRun(ctx, s, c, m)
 			}
@@ -55,7 +56,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&m.dryRun, "dry-run", false, "say who would be chosen, why, and the outage to expect; change nothing")
 	f.BoolVar(&m.dropSlots, "drop-slots", false, "switch over even if the candidate lacks permanent slots; their consumers miss changes")
 	leaderChangeFlags(cmd, &m)
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -67,7 +68,7 @@ func failoverCommand(a *session.App) *cobra.Command {
 		Long: "Force the promotion of a standby, whether or not there is a primary. Transactions that the candidate has not\n" +
 			"received are lost. If the primary is running, use switchover instead.",
 		Args: m.checkArgs,
-		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		RunE: cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			return requestLeaderChange(ctx, s, c, m)
 		}),
 	}
@@ -75,7 +76,7 @@ func failoverCommand(a *session.App) *cobra.Command {
 	f.StringVar(&m.leader, "leader", "", "the current leader's `NAME`; Patroni had it up to 3.x, and its scripts still give it")
 	f.StringVar(&m.site, "site", "", "when asking for the candidate, list only the members of the site with this `NAME`")
 	leaderChangeFlags(cmd, &m)
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	// Defined above, so that no error is possible.
 	_ = f.MarkHidden("leader")
 	_ = f.MarkHidden("primary")

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
 

@@ -9,7 +9,8 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/succession"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -17,11 +18,11 @@ import (
 func (m *leaderChange) checkArgs(cmd *cobra.Command, args []string) error {
 	switch {
 	case m.site != "" && m.candidate != "":
-		return session.Usage(cmd, "--site and --candidate cannot be used together")
+		return cmdline.Usage(cmd, "--site and --candidate cannot be used together")
 	case m.site == "" && cmd.Flags().Changed("site"):
-		return session.Usage(cmd, "--site needs the name of a site")
+		return cmdline.Usage(cmd, "--site needs the name of a site")
 	}
-	return session.AtMostOneArg(cmd, args)
+	return cmdline.AtMostOneArg(cmd, args)
 }
 
 // toSite returns the site that the request names. A failover names none, because it needs a candidate.

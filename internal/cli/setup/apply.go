@@ -13,7 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/apply"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
@@ -39,19 +40,19 @@ func applyCommand(a *session.App) *cobra.Command {
 		Use:   "apply [OPTIONS] CLUSTER_NAME",
 		Short: "Make the cluster match the plan, over SSH",
 		Long:  applyHelp,
-		Args:  session.ExactlyOneArg("CLUSTER_NAME"),
+		Args:  cmdline.ExactlyOneArg("CLUSTER_NAME"),
 	}
-	cmd.RunE = a.Run(func(ctx context.Context, args []string) error {
+	cmd.RunE = cmdline.Run(a, func(ctx context.Context, args []string) error {
 		o.Name = filepath.Base(args[0]) // a shell completes the directory, with a slash
 		if o.Dir == "" && strings.Contains(args[0], "/") {
 			o.Dir = filepath.Clean(args[0])
 		}
 		o.Dir = cmp.Or(o.Dir, plan.DefaultDir(o.Name))
 		if cmd.Flags().Changed("patch") && (strings.TrimSpace(o.Patch) == "" || strings.HasPrefix(o.Patch, "-")) {
-			return session.Usage(cmd, "--patch takes a command, such as 'apt-get -y upgrade'. To reboot only, give: --patch true")
+			return cmdline.Usage(cmd, "--patch takes a command, such as 'apt-get -y upgrade'. To reboot only, give: --patch true")
 		}
 		if o.Rotate && (o.Restart || o.Patch != "") { // after a failure of those, the same command would begin another rotation
-			return session.Usage(cmd, "give --rotate without --restart and --patch, and run those afterwards")
+			return cmdline.Usage(cmd, "give --rotate without --restart and --patch, and run those afterwards")
 		}
 		here, _ := os.Hostname() // it is only for a message
 		o.Who = fmt.Sprintf("%s@%s since %s", a.Variable("USER"), here, a.Env.Now().Format(time.DateTime+" MST"))
@@ -86,7 +87,7 @@ func hostCommand(a *session.App) *cobra.Command {
 		Short:  "Serve `regent apply` on this host",
 		Hidden: true,
 		Args:   cobra.NoArgs,
-		RunE: a.Run(func(ctx context.Context, _ []string) error {
+		RunE: cmdline.Run(a, func(ctx context.Context, _ []string) error {
 			// These signals would otherwise end the process before it has removed the files of a trial, which have secrets.
 			ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGTERM)
 			defer stop()

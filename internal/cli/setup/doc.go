@@ -19,7 +19,7 @@ package setup
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Commands returns init, apply and join.

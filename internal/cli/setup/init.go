@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -49,7 +50,7 @@ func initCommand(a *session.App) *cobra.Command {
 		Long:  initHelp,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return session.Usage(cmd, "Missing argument 'CLUSTER_NAME'.")
+				return cmdline.Usage(cmd, "Missing argument 'CLUSTER_NAME'.")
 			}
 			return nil
 		},
@@ -179,15 +180,15 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string) error {
 	o.Name, o.Dir, o.Now = args[0], cmp.Or(o.Dir, plan.DefaultDir(args[0])), a.Env.Now()
 	if strings.Contains(o.Name, "=") {
-		return session.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
+		return cmdline.Usage(cmd, "The cluster's name must come before the hosts, as in: regent init shop %s", session.Printable(o.Name))
 	}
 	for _, name := range []string{"database", "user", "dir", "standby-of", "clone-of", "ssh-user", "full-on", "verify-in", "verify-on"} {
 		if value := cmd.Flag(name).Value.String(); strings.HasPrefix(value, "--") {
-			return session.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
+			return cmdline.Usage(cmd, "--%s lacks its value, because %s is an option.", name, session.Printable(value))
 		}
 	}
 	if cmd.Flags().Changed("rotate") && (o.Rotate < plan.RoundTrust || o.Rotate > plan.RoundDrop) {
-		return session.Usage(cmd, "--rotate takes a round: 1, 2 or 3.")
+		return cmdline.Usage(cmd, "--rotate takes a round: 1, 2 or 3.")
 	}
 	if err := o.readClone(a, cmd); err != nil {
 		return err
@@ -199,13 +200,13 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 		}
 	})
 	if o.fromMember && others > 0 {
-		return session.Usage(cmd, "--from-member takes no hosts, and no option except --dir. Give those in the next command.")
+		return cmdline.Usage(cmd, "--from-member takes no hosts, and no option except --dir. Give those in the next command.")
 	}
 	members := args[1:]
 	for i, text := range slices.Concat(members, o.witnesses) {
 		h, err := plan.ParseHost(text)
 		if err != nil {
-			return session.Usage(cmd, "%v", err)
+			return cmdline.Usage(cmd, "%v", err)
 		}
 		h.Witness = i >= len(members)
 		o.Hosts = append(o.Hosts, h)
@@ -236,14 +237,14 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 func (o *initOptions) readClone(a *session.App, cmd *cobra.Command) error {
 	timed := cmd.Flags().Changed("to-time")
 	if o.CloneOf == "" && (timed || cmd.Flags().Changed("clone-of")) {
-		return session.Usage(cmd, "Name the directory of the cluster to copy with --clone-of.")
+		return cmdline.Usage(cmd, "Name the directory of the cluster to copy with --clone-of.")
 	}
 	if !timed {
 		return nil
 	}
 	at, err := a.ParseTime(o.ToTime)
 	if err != nil || at.After(o.Now) {
-		return session.Usage(cmd, "Invalid value for '--to-time': '%s' is not a past time like '2026-12-24 10:00:00+01:00'.",
+		return cmdline.Usage(cmd, "Invalid value for '--to-time': '%s' is not a past time like '2026-12-24 10:00:00+01:00'.",
 			session.Printable(o.ToTime))
 	}
 	o.ToTime = at.Format("2006-01-02 15:04:05.999999-07:00")

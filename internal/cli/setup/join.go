@@ -6,7 +6,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/install"
 )
 
@@ -27,8 +28,8 @@ func joinCommand(a *session.App) *cobra.Command {
 		Use:   "join [OPTIONS] BUNDLE",
 		Short: "Set up this host from its bundle, and start its member",
 		Long:  joinHelp,
-		Args:  session.ExactlyOneArg("BUNDLE"),
-		RunE:  a.Run(func(ctx context.Context, args []string) error { return install.Join(ctx, a, args[0], o) }),
+		Args:  cmdline.ExactlyOneArg("BUNDLE"),
+		RunE:  cmdline.Run(a, func(ctx context.Context, args []string) error { return install.Join(ctx, a, args[0], o) }),
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.Check, "check", false, "only run the checks, and show what would change")

@@ -15,8 +15,9 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 )
@@ -41,8 +42,8 @@ func dcsImportCommand(a *session.App) *cobra.Command {
 			"  http://HOST:PORT      an etcd with the v2 API, or the REST API of any member's Patroni\n" +
 			"  FILE                  the output of `patronictl show-config`, for a cluster that is no longer running\n\n" +
 			"docs/from-patroni.md describes the whole migration.",
-		Args: session.AtMostOneArg,
-		RunE: a.Run(func(ctx context.Context, args []string) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.Run(a, func(ctx context.Context, args []string) error {
 			if o.from == "" {
 				return session.Fail("Give --from to say where the cluster is now")
 			}
@@ -51,7 +52,7 @@ func dcsImportCommand(a *session.App) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&o.from, "from", "", "the `SOURCE` to copy from, as described above")
 	cmd.Flags().BoolVar(&o.force, "force", false, "import even if the old cluster is not in maintenance mode")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

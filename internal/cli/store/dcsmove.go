@@ -14,13 +14,14 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 )
 
 func dcsGroup(a *session.App) *cobra.Command {
-	g := session.Group(&cobra.Command{
+	g := cmdline.Group(&cobra.Command{
 		Use:   "dcs COMMAND [ARGS]...",
 		Short: "Migrate a cluster to another DCS",
 	})
@@ -45,8 +46,8 @@ func dcsMoveCommand(a *session.App) *cobra.Command {
 			"regent.dcs_target in every member's file, and reload. The command checks that before it writes anything.\n\n" +
 			"If the command is interrupted, the migration continues. Run the command again to watch it. There is no\n" +
 			"automatic failover during the migration. If the primary is lost, the members abort the migration first.",
-		Args: session.AtMostOneArg,
-		RunE: a.On(func(ctx context.Context, s *session.Session) error { return migrate(ctx, s, o) }),
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.On(a, func(ctx context.Context, s *session.Session) error { return migrate(ctx, s, o) }),
 	}
 	f := cmd.Flags()
 	f.StringVar(&o.to, "to", "", "a file with the section of the store to move to (default: regent.dcs_target of the file)")
@@ -54,7 +55,7 @@ func dcsMoveCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.abort, "abort", false, "cancel a migration that has not finished")
 	f.BoolVar(&o.force, "force", false, "do not ask for confirmation")
 	f.DurationVar(&o.timeout, "wait", time.Minute, "how long to watch the migration; it continues after the command exits")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 

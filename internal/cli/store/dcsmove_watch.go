@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // watchMove prints the members' progress until all have migrated. It asks the members that it knew at the start

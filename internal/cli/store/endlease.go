@@ -1,20 +1,14 @@
 package store
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"net"
-	"net/url"
-	"slices"
-	"strconv"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func endLeaseCommand(a *session.App) *cobra.Command {
@@ -27,15 +21,15 @@ func endLeaseCommand(a *session.App) *cobra.Command {
 			"Make sure that the leader is really dead. If it is only cut off from the network, it keeps accepting writes\n" +
 			"until its lease would have ended. There are then two primaries, and its writes are lost. The command is\n" +
 			"refused while the leader's agent or PostgreSQL can be reached.",
-		Args: session.AtMostOneArg,
-		RunE: a.OnCluster(func(ctx context.Context, s *session.Session, c session.Cluster) error {
+		Args: cmdline.AtMostOneArg,
+		RunE: cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error {
 			return endLease(ctx, s, c, leader, force)
 		}),
 	}
 	f := cmd.Flags()
 	f.StringVar(&leader, "leader", "", "the dead leader's `NAME`")
 	f.BoolVar(&force, "force", false, "do not ask for confirmation; needs --leader")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -82,32 +76,9 @@ func endLease(ctx context.Context, s *session.Session, c session.Cluster, name s
 // they are dead.
 func mustBeUnreachable(ctx context.Context, s *session.Session, c session.Cluster) error {
 	m, _ := c.Find(c.Leader.Name)
-	what, err := reachable(ctx, s, m)
+	what, err := s.Reachable(ctx, m)
 	if what != "" {
 		return session.Fail("The %s of %s can be reached, so it isn't dead. Use switchover, or stop it first", what, m.Name)
 	}
 	return err
-}
-
-// reachable names a part of the member that takes connections; empty: none does.
-func reachable(ctx context.Context, s *session.Session, m session.Member) (string, error) {
-	targets := map[string]string{}
-	if at, ok := m.Upstream(); ok {
-		targets["PostgreSQL"] = net.JoinHostPort(at.Host, strconv.Itoa(at.Port))
-	}
-	if u, err := url.Parse(m.APIURL); err == nil && u.Host != "" {
-		targets["agent"] = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))
-	}
-	for _, what := range slices.Sorted(maps.Keys(targets)) {
-		within, cancel := context.WithTimeout(ctx, 2*time.Second)
-		err := s.App.Env.Connect(within, targets[what])
-		cancel()
-		if ctx.Err() != nil {
-			return "", ctx.Err()
-		}
-		if err == nil {
-			return what, nil
-		}
-	}
-	return "", nil
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -16,31 +15,21 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/internal/base/trusted"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// raftMembers is what these commands need of the embedded store's client.
-type raftMembers interface {
-	Members(ctx context.Context) ([]embedded.Member, error)
-	AddMember(ctx context.Context, addr string, voter bool) (embedded.Server, error)
-	RemoveMember(ctx context.Context, which string, force bool) (embedded.Server, error)
-}
-
-// changeTimeout limits a change of the store's members. A new member must catch up within it.
-const changeTimeout = 30 * time.Second
-
 func raftGroup(a *session.App) *cobra.Command {
-	raft := session.Group(&cobra.Command{
+	raft := cmdline.Group(&cobra.Command{
 		Use:   "raft COMMAND [ARGS]...",
 		Short: "Manage the embedded store: list and change its voters, or recover a lost majority",
 	})
-	member := session.Group(&cobra.Command{
+	member := cmdline.Group(&cobra.Command{
 		Use:   "member COMMAND [ARGS]...",
 		Short: "List, add and remove the members of the embedded store",
 		Long: "List, add and remove the members of the embedded store. These differ from the cluster's members: a witness\n" +
@@ -53,15 +42,15 @@ func raftGroup(a *session.App) *cobra.Command {
 
 // onRaft is like App.On, for commands that need the embedded store's own client.
 func onRaft(
-	a *session.App, work func(ctx context.Context, s *session.Session, m raftMembers, args []string) error,
+	a *session.App, work func(ctx context.Context, s *session.Session, m session.RaftMembers, args []string) error,
 ) func(*cobra.Command, []string) error {
-	return a.Run(func(ctx context.Context, args []string) error {
+	return cmdline.Run(a, func(ctx context.Context, args []string) error {
 		s, err := a.Open(ctx, "")
 		if err != nil {
 			return err
 		}
 		defer s.Close()
-		m, ok := s.Store.(raftMembers)
+		m, ok := s.Store.(session.RaftMembers)
 		if !ok {
 			return session.Fail("This cluster's store isn't the embedded one: it has no members here")
 		}
@@ -74,8 +63,8 @@ func raftListCommand(a *session.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [OPTIONS]",
 		Short: "List the voters and their state",
-		Args:  session.NoArgs,
-		RunE: onRaft(a, func(ctx context.Context, s *session.Session, m raftMembers, _ []string) error {
+		Args:  cmdline.NoArgs,
+		RunE: onRaft(a, func(ctx context.Context, s *session.Session, m session.RaftMembers, _ []string) error {
 			ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 			defer cancel()
 			members, err := m.Members(ctx)
@@ -90,8 +79,8 @@ func raftListCommand(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
-	a.TargetFlags(cmd)
+	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -202,13 +191,13 @@ func raftAddCommand(a *session.App) *cobra.Command {
 		Short: "Add a running node",
 		Long: "Add a running agent or witness to the store, by its raft.self_addr. It gets its vote when it has caught up.\n" +
 			"Repeating the command is harmless.",
-		Args: session.ExactlyOneArg("HOST:PORT"),
-		RunE: onRaft(a, func(ctx context.Context, _ *session.Session, m raftMembers, args []string) error {
-			ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+		Args: cmdline.ExactlyOneArg("HOST:PORT"),
+		RunE: onRaft(a, func(ctx context.Context, _ *session.Session, m session.RaftMembers, args []string) error {
+			ctx, cancel := context.WithTimeout(ctx, session.RaftTimeout)
 			defer cancel()
 			added, err := m.AddMember(ctx, args[0], !nonVoter)
 			if err != nil {
-				return raftFailure(err)
+				return session.RaftFailure(err)
 			}
 			vote := "has a vote"
 			if !added.Voter {
@@ -219,7 +208,7 @@ func raftAddCommand(a *session.App) *cobra.Command {
 		}),
 	}
 	cmd.Flags().BoolVar(&nonVoter, "non-voter", false, "give it no vote")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
 
@@ -231,29 +220,21 @@ func raftRemoveCommand(a *session.App) *cobra.Command {
 		Long: "Remove a member of the store by name, id or address. It does not have to be running. If its agent is running,\n" +
 			"it keeps using the store through the other members. The command is refused if no working majority would be\n" +
 			"left.",
-		Args: session.ExactlyOneArg("MEMBER"),
-		RunE: onRaft(a, func(ctx context.Context, _ *session.Session, m raftMembers, args []string) error {
-			ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+		Args: cmdline.ExactlyOneArg("MEMBER"),
+		RunE: onRaft(a, func(ctx context.Context, _ *session.Session, m session.RaftMembers, args []string) error {
+			ctx, cancel := context.WithTimeout(ctx, session.RaftTimeout)
 			defer cancel()
 			gone, err := m.RemoveMember(ctx, args[0], force)
 			if err != nil {
-				return raftFailure(err)
+				return session.RaftFailure(err)
 			}
 			a.Printf("%s at %s is no longer a member of the store (id %s)\n", gone.Name, gone.Addr, gone.ID)
 			return nil
 		}),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "remove it even if no working majority is left, which stops the primary")
-	a.TargetFlags(cmd)
+	cmdline.TargetFlags(a, cmd)
 	return cmd
-}
-
-// raftFailure says what to do about a change whose outcome isn't known.
-func raftFailure(err error) error {
-	if errors.Is(err, dcs.ErrUnknown) {
-		return fmt.Errorf("%w\nIt may have happened: look with `regent raft member list`, or repeat the command, which is harmless", err)
-	}
-	return err
 }
 
 func raftRecoverCommand(a *session.App) *cobra.Command {
@@ -265,11 +246,11 @@ func raftRecoverCommand(a *session.App) *cobra.Command {
 			"resort. If the lost voters ever come back together, they form a second cluster.\n\n" +
 			"Stop the agent or witness on this host first. The command prints what this copy of the store holds, how much\n" +
 			"WAL this host's PostgreSQL has, and what may be lost. Then it asks for confirmation.",
-		Args: session.NoArgs,
-		RunE: a.Run(func(ctx context.Context, _ []string) error { return recoverRaft(ctx, a, force) }),
+		Args: cmdline.NoArgs,
+		RunE: cmdline.Run(a, func(ctx context.Context, _ []string) error { return recoverRaft(ctx, a, force) }),
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "don't ask")
-	a.FileFlag(cmd)
+	cmdline.FileFlag(a, cmd)
 	return cmd
 }
 

@@ -2,11 +2,10 @@ package store
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // DeleteKeys deletes a cluster's keys, in several transactions. After the first, members see a store that has lost the
@@ -25,11 +24,11 @@ func DeleteKeys(ctx context.Context, s *session.Session, c session.Cluster) erro
 		keys = append(keys, dcs.KeyLeader)
 	}
 	for part := range slices.Chunk(keys, dcs.MaxTxnKeys) {
-		txn := dcs.Txn{Guards: []dcs.Guard{sameLeader(c)}}
+		txn := dcs.Txn{Guards: []dcs.Guard{c.SameLeader()}}
 		for _, key := range part {
 			txn.Writes = append(txn.Writes, dcs.Write{Key: key, Delete: true})
 		}
-		if err := commitRemoval(ctx, s, txn); err != nil {
+		if err := s.CommitRemoval(ctx, txn); err != nil {
 			return session.Fail("Cluster %s may be removed in part: %v. Repeat the command", s.Name, err)
 		}
 	}
@@ -38,18 +37,4 @@ func DeleteKeys(ctx context.Context, s *session.Session, c session.Cluster) erro
 			" and the members' keys end with their leases. Agents that run write the cluster back: stop them first")
 	}
 	return nil
-}
-
-// sameLeader returns a guard that the leader key is unchanged since that view.
-func sameLeader(c session.Cluster) dcs.Guard {
-	kv, there := c.Stored.Get(dcs.KeyLeader)
-	return dcs.Guard{Key: dcs.KeyLeader, Absent: !there, Version: kv.Version}
-}
-
-func commitRemoval(ctx context.Context, s *session.Session, txn dcs.Txn) error {
-	err := s.Commit(ctx, txn)
-	if errors.Is(err, dcs.ErrRefused) {
-		return errors.New("the cluster has changed meanwhile")
-	}
-	return err
 }

@@ -3,7 +3,7 @@ package store
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Commands returns raft, dcs and end-lease.

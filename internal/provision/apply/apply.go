@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/provision/spec"

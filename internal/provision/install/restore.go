@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/backrest"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/backrest"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/render"
 )
 

@@ -13,9 +13,8 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
-	"github.com/pgregent/regent/internal/cli/rolling"
-	"github.com/pgregent/regent/internal/cli/session"
-	"github.com/pgregent/regent/internal/cli/store"
+	"github.com/pgregent/regent/internal/client/rolling"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -201,7 +200,7 @@ func remove(ctx context.Context, s session.Session, name events.NodeName) error 
 	quiet := *s.App
 	quiet.Env.Out = io.Discard
 	s.App = &quiet
-	if err := store.RemoveMember(ctx, &s, name, true); !errors.Is(err, store.ErrNothingLeft) {
+	if err := s.RemoveMember(ctx, name, true); !errors.Is(err, session.ErrNothingLeft) {
 		return err
 	}
 	return nil

@@ -1,14 +1,12 @@
-package session
+package cmdline
 
 import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -84,10 +82,15 @@ func (c Choice) Set(s string) error {
 // Type is the placeholder in the help.
 func (c Choice) Type() string { return c.typ }
 
-// ParseTime reads a time as operators write it; without a zone it is in theirs.
-func (a *App) ParseTime(text string) (time.Time, error) {
-	if t, _, ok := pyfmt.ParseTime(text, a.Env.Now().Location()); ok {
-		return t, nil
-	}
-	return time.Time{}, Fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous format (e.g. ISO 8601)", text)
+// UsageError is a wrong call of a command.
+type UsageError struct {
+	Cmd  *cobra.Command
+	Text string
+}
+
+func (u *UsageError) Error() string { return u.Text }
+
+// Usage reports a wrong call of cmd. It is printed with the usage line, and the exit code is 2.
+func Usage(cmd *cobra.Command, format string, args ...any) error {
+	return &UsageError{Cmd: cmd, Text: fmt.Sprintf(format, args...)}
 }

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // Rolling commands ask the members directly for their health, since the keys in the store may be from before the last

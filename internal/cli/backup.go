@@ -1,4 +1,4 @@
-package backup
+package cli
 
 import (
 	"os"
@@ -6,14 +6,15 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/backup"
+	"github.com/pgregent/regent/internal/cli/cmdline"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
-const help = "Run regent.backup.command of this host's member, if its PostgreSQL is the primary, and record the result for\n" +
+const backupHelp = "Run regent.backup.command of this host's member, if its PostgreSQL is the primary, and record the result for\n" +
 	"`regent list`, `regent doctor` and the metrics. On a standby, do nothing and exit with 0. So a timer can run\n" +
 	"this on all members. The leader of a standby cluster is a standby too.\n\n" +
 	"The exit code is 1 if the backup fails, or if PostgreSQL can't be asked for its role. There is no time limit.\n" +
@@ -33,26 +34,24 @@ const help = "Run regent.backup.command of this host's member, if its PostgreSQL
 	"With --record, nothing is run. Use that after a good backup that another host has made. CONFIG then needs only\n" +
 	"scope and the DCS."
 
-// Command returns `regent backup`.
-func Command(a *session.App) *cobra.Command {
-	j := job{app: a, poll: time.Second, recordWithin: time.Minute}
-	var record, list, verify bool
+func backupCommand(a *session.App) *cobra.Command {
+	var o backup.Options
 	schedule, format := "", "pretty"
 	cmd := &cobra.Command{
-		Use: "backup [OPTIONS] [CONFIG]", Short: "Make a backup if this host has the primary, or list or verify the backups", Long: help,
+		Use: "backup [OPTIONS] [CONFIG]", Short: "Make a backup if this host has the primary, or list or verify the backups", Long: backupHelp,
 		Args: func(cmd *cobra.Command, args []string) (err error) {
-			if err := checkFlags(cmd); err != nil {
+			if err := checkBackupFlags(cmd); err != nil {
 				return err
 			}
 			if _, missing := os.Stat(strings.Join(args, "")); missing != nil && len(args) == 1 && cmd.Flag(args[0]) != nil {
-				return session.Usage(cmd, "There is no file %[1]s. Did you mean --%[1]s?", args[0])
+				return cmdline.Usage(cmd, "There is no file %[1]s. Did you mean --%[1]s?", args[0])
 			}
 			if cmd.Flags().Changed("schedule") {
-				if j.schedule, err = parseSchedule(schedule); err != nil {
-					return session.Usage(cmd, "Invalid value for --schedule: %v.", err)
+				if o.Schedule, err = backup.ParseSchedule(schedule); err != nil {
+					return cmdline.Usage(cmd, "Invalid value for --schedule: %v.", err)
 				}
 			}
-			return session.AtMostOneArg(cmd, args)
+			return cmdline.AtMostOneArg(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -62,57 +61,46 @@ func Command(a *session.App) *cobra.Command {
 			if !signal.Ignored(syscall.SIGHUP) { // as it is under nohup
 				signals = append(signals, syscall.SIGHUP)
 			}
-			if verify { // or else the end of a pipe would leave the copy behind
+			if o.Verify { // or else the end of a pipe would leave the copy behind
 				signals = append(signals, syscall.SIGPIPE)
 			}
 			ctx, stop := signal.NotifyContext(cmd.Context(), signals...)
 			defer stop()
-			if record {
-				return j.recordOther(ctx)
-			}
-			j.reads = list || verify
-			switch err := j.prepare(); {
-			case err != nil:
-				return err
-			case list:
-				return j.list(ctx, format)
-			case verify:
-				return j.verify(ctx)
-			}
-			return j.run(ctx)
+			o.JSON = format == "json"
+			return backup.Run(ctx, a, o)
 		},
 	}
-	a.FileFlag(cmd)
+	cmdline.FileFlag(a, cmd)
 	f := cmd.Flags()
-	f.BoolVar(&j.first, "first", false, "wait until the cluster runs, however long that takes; then make a backup only if it has none")
-	f.BoolVar(&j.overdue, "if-overdue", false, "make a backup only if the present data has none within regent.backup.max_age")
-	f.BoolVar(&j.full, "full", false, "make a full backup, also if regent.backup.full_on would allow a differential one")
-	f.BoolVar(&record, "record", false, "only record that a good backup was made just now")
+	f.BoolVar(&o.First, "first", false, "wait until the cluster runs, however long that takes; then make a backup only if it has none")
+	f.BoolVar(&o.Overdue, "if-overdue", false, "make a backup only if the present data has none within regent.backup.max_age")
+	f.BoolVar(&o.Full, "full", false, "make a full backup, also if regent.backup.full_on would allow a differential one")
+	f.BoolVar(&o.Record, "record", false, "only record that a good backup was made just now")
 	f.StringVar(&schedule, "schedule", "", "keep running, and make backups at the times of `CRON` in UTC, such as '30 2 * * *'")
-	f.BoolVar(&list, "list", false, "show the backups and the last verification; show and record the period that can be restored")
-	f.VarP(session.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format of --list: pretty or json")
-	f.BoolVar(&verify, "verify", false, "restore the latest backup into a private copy, check it, and record the result")
-	f.StringVar(&j.set, "set", "", "with --verify: take pgBackRest's backup with this `LABEL` instead of the latest")
-	f.BoolVar(&j.due, "if-due", false, "with --verify: only on one standby, and only if a verification is due")
+	f.BoolVar(&o.List, "list", false, "show the backups and the last verification; show and record the period that can be restored")
+	f.VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format of --list: pretty or json")
+	f.BoolVar(&o.Verify, "verify", false, "restore the latest backup into a private copy, check it, and record the result")
+	f.StringVar(&o.Set, "set", "", "with --verify: take pgBackRest's backup with this `LABEL` instead of the latest")
+	f.BoolVar(&o.Due, "if-due", false, "with --verify: only on one standby, and only if a verification is due")
 	return cmd
 }
 
-func checkFlags(cmd *cobra.Command) error {
+func checkBackupFlags(cmd *cobra.Command) error {
 	given := func(names ...string) []string {
 		return slices.DeleteFunc(names, func(name string) bool { return !cmd.Flag(name).Changed || cmd.Flag(name).Value.String() == "false" })
 	}
 	modes := given("first", "if-overdue", "record", "schedule", "full", "list", "verify")
 	switch {
 	case len(given("first", "if-overdue", "record")) > 1:
-		return session.Usage(cmd, "Only one of --first, --if-overdue and --record can be given.")
+		return cmdline.Usage(cmd, "Only one of --first, --if-overdue and --record can be given.")
 	case len(given("first", "if-overdue", "record", "schedule")) > 1:
-		return session.Usage(cmd, "--schedule can't be given with --first, --if-overdue or --record.")
+		return cmdline.Usage(cmd, "--schedule can't be given with --first, --if-overdue or --record.")
 	case len(modes) > 1:
-		return session.Usage(cmd, "--%s and --%s can't be given together.", modes[0], modes[1])
+		return cmdline.Usage(cmd, "--%s and --%s can't be given together.", modes[0], modes[1])
 	case len(given("format")) > len(given("list")):
-		return session.Usage(cmd, "--format goes with --list.")
+		return cmdline.Usage(cmd, "--format goes with --list.")
 	case len(given("if-due", "set")) > len(given("verify")):
-		return session.Usage(cmd, "--verify takes either --if-due or --set, and they go only with it.")
+		return cmdline.Usage(cmd, "--verify takes either --if-due or --set, and they go only with it.")
 	}
 	return nil
 }

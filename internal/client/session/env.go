@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 )
@@ -110,3 +111,11 @@ func (a *App) AsPatronictl() bool { return a.Env.Program == "patronictl" }
 // NoteFailure records a failure that has already been printed. The command continues. regent then exits with 1, and
 // patronictl with 0.
 func (a *App) NoteFailure() { a.Failed = true }
+
+// ParseTime reads a time as operators write it; without a zone it is in theirs.
+func (a *App) ParseTime(text string) (time.Time, error) {
+	if t, _, ok := pyfmt.ParseTime(text, a.Env.Now().Location()); ok {
+		return t, nil
+	}
+	return time.Time{}, Fail("Unable to parse scheduled timestamp (%s). It should be in an unambiguous format (e.g. ISO 8601)", text)
+}

@@ -2,6 +2,6 @@
 // say where the cluster is (App), an open connection to its DCS (Session), the cluster as it was read (Cluster), calls to
 // the members' REST API, prompts, tables, and errors with their exit codes.
 //
-// It defines no command. It owns no stream, no clock and no signal: it takes them in an Env, so that every command can be
+// It parses no option, and owns no stream, no clock and no signal: it takes them in an Env, so that every command can be
 // tested without a process.
 package session

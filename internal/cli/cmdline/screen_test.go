@@ -1,8 +1,10 @@
-package session
+package cmdline
 
 import (
 	"io"
 	"testing"
+
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 func TestOnlyATerminalGetsWrappedAndColouredText(t *testing.T) {
@@ -18,8 +20,8 @@ func TestOnlyATerminalGetsWrappedAndColouredText(t *testing.T) {
 		{26, []string{"NO_COLOR=1"}, " WARNING" + wrapped},
 		{26, []string{"TERM=dumb"}, " WARNING" + wrapped},
 	} {
-		a := &App{Env: Env{Environ: c.environ, Columns: func(io.Writer) int { return c.columns }}}
-		if got := a.ScreenOf(io.Discard).Line(line); got != c.want {
+		a := &session.App{Env: session.Env{Environ: c.environ, Columns: func(io.Writer) int { return c.columns }}}
+		if got := ScreenOf(a, io.Discard).Line(line); got != c.want {
 			t.Errorf("%d columns, %v: %q", c.columns, c.environ, got)
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // The steps of a rolling restart, for a command that does something else to each host.

@@ -10,8 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/spf13/cobra"
-
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -205,46 +203,6 @@ func (s *Session) Follow(ctx context.Context, c *Cluster) bool {
 	s.Close()
 	s.Store, *c = store, ReadCluster(s.Name, v)
 	return true
-}
-
-// wasAborted turns the error of an interrupted command into ErrAborted.
-func wasAborted(ctx context.Context, err error) error {
-	if err != nil && ctx.Err() != nil && errors.Is(ctx.Err(), context.Canceled) {
-		return ErrAborted
-	}
-	return err
-}
-
-// Run wraps the work of a command: it can be interrupted.
-func (a *App) Run(work func(ctx context.Context, args []string) error) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, args []string) error {
-		ctx, stop := a.Env.Interrupts(cmd.Context())
-		defer stop()
-		return wasAborted(ctx, work(ctx, args))
-	}
-}
-
-// On wraps the work of a command on one cluster, named by the first argument or by the
-// configuration's scope.
-func (a *App) On(work func(ctx context.Context, s *Session) error) func(*cobra.Command, []string) error {
-	return a.Run(func(ctx context.Context, args []string) error {
-		name := ""
-		if len(args) > 0 {
-			name = args[0]
-		}
-		return a.With(ctx, name, func(s *Session) error { return work(ctx, s) })
-	})
-}
-
-// OnCluster is On for work that begins with the cluster's current state.
-func (a *App) OnCluster(work func(ctx context.Context, s *Session, c Cluster) error) func(*cobra.Command, []string) error {
-	return a.On(func(ctx context.Context, s *Session) error {
-		c, err := s.View(ctx)
-		if err != nil {
-			return err
-		}
-		return work(ctx, s, c)
-	})
 }
 
 // Wait returns after d, or earlier with the error of ctx.

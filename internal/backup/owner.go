@@ -1,4 +1,4 @@
-package cutover
+package backup
 
 import (
 	"errors"
@@ -11,12 +11,12 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
 
-// ownerOf is the user who owns a directory, or postgres if that can't be told.
-func ownerOf(dir string) string {
+// OwnerOf is the user who owns a directory, or postgres if that can't be told.
+func OwnerOf(dir string) string {
 	if info, err := os.Stat(dir); err == nil {
 		if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 {
 			if u, err := user.LookupId(strconv.Itoa(int(st.Uid))); err == nil {
@@ -33,7 +33,7 @@ func BecomeOwner(dataDir, workDir string) error {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	ids, u, err := idsOf(ownerOf(dataDir))
+	ids, u, err := idsOf(OwnerOf(dataDir))
 	if err == nil && workDir != "" {
 		handOver(workDir, ids[0], ids[1])
 	}

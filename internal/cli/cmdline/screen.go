@@ -1,10 +1,11 @@
-package session
+package cmdline
 
 import (
 	"io"
 	"regexp"
 	"strings"
 
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/story"
 )
 
@@ -18,7 +19,7 @@ type Screen struct {
 }
 
 // ScreenOf returns the screen of one of the command's streams.
-func (a *App) ScreenOf(w io.Writer) Screen {
+func ScreenOf(a *session.App, w io.Writer) Screen {
 	if a.Env.Columns == nil {
 		return Screen{}
 	}

@@ -13,8 +13,7 @@ import (
 
 	"github.com/pgregent/regent/internal/cli"
 	"github.com/pgregent/regent/internal/cli/clitest"
-	"github.com/pgregent/regent/internal/cli/rolling"
-	"github.com/pgregent/regent/internal/cli/session"
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 )
 
@@ -99,7 +98,7 @@ func (c *trio) does(ctx context.Context, command string, code int, says string, 
 	env := c.Env(strings.NewReader("n\n"), &out, &out)
 	env.Dial = func(config.Ctl) (session.Caller, error) { return c, nil }
 	app, upgrade := session.New(env), &cobra.Command{Use: "upgrade"}
-	rolling.AddUpgrade(app, upgrade)
+	cli.AddUpgrade(app, upgrade)
 	root := cli.Root(app)
 	root.AddCommand(upgrade)
 	got := cli.Execute(ctx, app, root, strings.Fields(command))

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
-
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 )
@@ -18,8 +16,8 @@ import (
 // Target is what the options say about where the cluster is.
 type Target struct {
 	File     string
-	dcs      string
-	insecure bool
+	DCS      string
+	Insecure bool
 	Group    CitusGroup
 	// OwnGroup makes the file's Citus group the default for --group.
 	OwnGroup bool
@@ -29,32 +27,13 @@ type Target struct {
 
 // The environment's variables for the options.
 const (
-	fileVariable = "PATRONICTL_CONFIG_FILE"
-	dcsVariable  = "DCS_URL"
+	FileVariable = "PATRONICTL_CONFIG_FILE"
+	DCSVariable  = "DCS_URL"
 )
-
-// TargetFlags adds the options -c, -d and -k to a command. The root has them as well, so they
-// may stand before or after the command's name.
-func (a *App) TargetFlags(cmd *cobra.Command) {
-	a.FileFlag(cmd)
-	f := cmd.Flags()
-	f.StringVarP(&a.Target.dcs, "dcs-url", "d", a.Target.dcs,
-		"`URL` of the store to use instead of the file's, e.g. raft://host:port,host:port (variable "+dcsVariable+")")
-	f.StringVar(&a.Target.dcs, "dcs", a.Target.dcs, "the same as --dcs-url")
-	f.BoolVarP(&a.Target.insecure, "insecure", "k", a.Target.insecure, "don't verify the certificates of the REST API")
-	// The error can only be that the flag, defined above, doesn't exist.
-	_ = f.MarkHidden("dcs")
-}
-
-// FileFlag adds -c alone, for commands that ask no cluster.
-func (a *App) FileFlag(cmd *cobra.Command) {
-	cmd.Flags().StringVarP(&a.Target.File, "config-file", "c", a.Target.File,
-		"configuration `FILE`, usually the agent's own (variable "+fileVariable+")")
-}
 
 // ConfigFile is the file that was named, else the default one if it is there.
 func (a *App) ConfigFile() (string, error) {
-	file := cmp.Or(a.Target.File, a.Variable(fileVariable))
+	file := cmp.Or(a.Target.File, a.Variable(FileVariable))
 	if file != "" {
 		if f, err := os.Open(file); err != nil {
 			return "", Fail("Provided config file %s not existing or no read rights. Check the -c/--config-file parameter", file)
@@ -84,7 +63,7 @@ func (a *App) Load() (*config.Config, error) {
 	case err != nil:
 		return nil, err
 	}
-	if a.Target.insecure {
+	if a.Target.Insecure {
 		c.Ctl.Insecure = true
 	}
 	return c, nil
@@ -101,7 +80,7 @@ func (a *App) defaultFiles() []string {
 
 // TargetIsNamed reports whether an option or a variable names a file or a store.
 func (a *App) TargetIsNamed() bool {
-	return a.Target.File+a.Variable(fileVariable)+a.Target.dcs+a.Variable(dcsVariable) != ""
+	return a.Target.File+a.Variable(FileVariable)+a.Target.DCS+a.Variable(DCSVariable) != ""
 }
 
 // TargetOptions returns the options with which another command reaches the same store.
@@ -109,20 +88,20 @@ func (a *App) TargetOptions() (words []string) {
 	if a.Target.File != "" {
 		words = append(words, "-c", a.Target.File)
 	}
-	if a.Target.dcs != "" {
-		words = append(words, "-d", a.Target.dcs)
+	if a.Target.DCS != "" {
+		words = append(words, "-d", a.Target.DCS)
 	}
 	return words
 }
 
 // NamesOwnStore reports whether the command is for the store and the cluster of the configuration file.
 func (a *App) NamesOwnStore(c *config.Config, cluster string) bool {
-	return a.Target.dcs == "" && a.Variable(dcsVariable) == "" && a.Target.Group == "" && (cluster == "" || cluster == c.Scope)
+	return a.Target.DCS == "" && a.Variable(DCSVariable) == "" && a.Target.Group == "" && (cluster == "" || cluster == c.Scope)
 }
 
 // StoreAddress finds the store: -d, else the file's section.
 func (a *App) StoreAddress(c *config.Config, scope string) (stores.Address, error) {
-	raw := cmp.Or(a.Target.dcs, a.Variable(dcsVariable))
+	raw := cmp.Or(a.Target.DCS, a.Variable(DCSVariable))
 	if raw != "" {
 		return stores.ParseAddress(raw, c, scope)
 	}
@@ -141,7 +120,7 @@ func (a *App) AddressIn(c *config.Config, scope string) (stores.Address, error) 
 		return stores.Address{}, Fail("Can not find suitable configuration of distributed configuration store\n"+
 			"Available implementations: %s\n"+
 			"Give a file with such a section, for example `raft:`, by -c FILE, by the variable %s or as %s; or give the store itself "+
-			"by -d raft://HOST:PORT, etcd3://HOST:PORT or consul://HOST:PORT", strings.Join(stores.Names(), ", "), fileVariable, a.defaultFile())
+			"by -d raft://HOST:PORT, etcd3://HOST:PORT or consul://HOST:PORT", strings.Join(stores.Names(), ", "), FileVariable, a.defaultFile())
 	}
 	return stores.AddressOf(c, scope)
 }

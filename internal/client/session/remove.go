@@ -1,18 +1,22 @@
-package store
+package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"net"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyjson"
-	"github.com/pgregent/regent/internal/cli/session"
 )
 
 // ErrNothingLeft means that there was nothing to remove.
@@ -21,14 +25,14 @@ var ErrNothingLeft = errors.New("nothing is left of one of that name")
 // remains is what a cluster still has of a member that is gone.
 type remains struct {
 	name    events.NodeName
-	cluster session.Cluster
+	cluster Cluster
 	seat    *embedded.Server // its entry in the embedded store, or nil
 	// others are the members to notify, the leader first, because standbys keep a slot for as long as the leader does.
-	others []session.Member
+	others []Member
 }
 
 // RemoveMember removes what is left of a member that is gone for good: its vote, its key and its slots.
-func RemoveMember(ctx context.Context, s *session.Session, name events.NodeName, force bool) error {
+func (s *Session) RemoveMember(ctx context.Context, name events.NodeName, force bool) error {
 	caller, err := s.App.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
@@ -44,7 +48,7 @@ func RemoveMember(ctx context.Context, s *session.Session, name events.NodeName,
 	if _, listed := r.cluster.Find(name); listed {
 		s.App.Println("  its key")
 	}
-	s.App.Printf("  its slot and the WAL kept for it, on %s\n", session.JoinNames(r.others))
+	s.App.Printf("  its slot and the WAL kept for it, on %s\n", JoinNames(r.others))
 	if !force {
 		question := "Is " + string(name) + " gone for good? To come back it may need a new copy of the data"
 		if err := s.App.Insist(ctx, question, "Aborted remove"); err != nil {
@@ -65,25 +69,25 @@ func RemoveMember(ctx context.Context, s *session.Session, name events.NodeName,
 }
 
 // remainsOf changes nothing, and refuses a member that isn't known or still answers.
-func remainsOf(ctx context.Context, s *session.Session, caller session.Caller, name events.NodeName) (r remains, err error) {
+func remainsOf(ctx context.Context, s *Session, caller Caller, name events.NodeName) (r remains, err error) {
 	c, err := s.View(ctx)
 	if err != nil {
 		return r, err
 	}
 	switch _, led := c.Find(c.Leader.Name); {
 	case c.Leader.Name == name:
-		return r, session.Fail("%s is the leader. Switch over first; if it is dead, wait until another one leads", name)
+		return r, Fail("%s is the leader. Switch over first; if it is dead, wait until another one leads", name)
 	case !led:
-		return r, session.Fail("This cluster has no leader, and %s may have what the others lack. Fail over first", name)
+		return r, Fail("This cluster has no leader, and %s may have what the others lack. Fail over first", name)
 	case c.Paused():
-		return r, session.Fail("Cluster is in maintenance mode, in which no slot is dropped. Resume first")
+		return r, Fail("Cluster is in maintenance mode, in which no slot is dropped. Resume first")
 	}
-	r = remains{name: name, cluster: c, others: slices.DeleteFunc(c.LeaderFirst(), func(m session.Member) bool { return m.Name == name })}
+	r = remains{name: name, cluster: c, others: slices.DeleteFunc(c.LeaderFirst(), func(m Member) bool { return m.Name == name })}
 	m, listed := c.Find(name)
-	if what, err := reachable(ctx, s, m); err != nil {
+	if what, err := s.Reachable(ctx, m); err != nil {
 		return r, err
 	} else if what != "" {
-		return r, session.Fail("The %s of %s can be reached. Stop it first: systemctl disable --now regent", what, name)
+		return r, Fail("The %s of %s can be reached. Stop it first: systemctl disable --now regent", what, name)
 	}
 	if r.seat, err = seatOf(ctx, s, name); err != nil {
 		return r, err
@@ -91,7 +95,7 @@ func remainsOf(ctx context.Context, s *session.Session, caller session.Caller, n
 	known := listed || r.seat != nil || slices.Contains(c.Status.RetainSlots, events.SlotName(name))
 	for _, other := range r.others {
 		if events.SlotName(other.Name) == events.SlotName(name) {
-			return r, session.Fail("%s is not a member of cluster %s, but %s is", name, s.Name, other.Name)
+			return r, Fail("%s is not a member of cluster %s, but %s is", name, s.Name, other.Name)
 		}
 		knows, err := knowsMember(ctx, s, caller, other, name)
 		if err != nil {
@@ -105,12 +109,12 @@ func remainsOf(ctx context.Context, s *session.Session, caller session.Caller, n
 	return r, nil
 }
 
-func seatOf(ctx context.Context, s *session.Session, name events.NodeName) (*embedded.Server, error) {
-	raft, ok := s.Store.(raftMembers)
+func seatOf(ctx context.Context, s *Session, name events.NodeName) (*embedded.Server, error) {
+	raft, ok := s.Store.(RaftMembers)
 	if !ok {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ViewTimeout)
 	defer cancel()
 	all, err := raft.Members(ctx)
 	i := slices.IndexFunc(all, func(m embedded.Member) bool { return m.Name == string(name) })
@@ -118,7 +122,7 @@ func seatOf(ctx context.Context, s *session.Session, name events.NodeName) (*emb
 	case i < 0:
 		return nil, err
 	case all[i].Status != nil:
-		return nil, session.Fail("%s answers at %s. Stop it first; `regent raft member remove` takes the vote of one that runs",
+		return nil, Fail("%s answers at %s. Stop it first; `regent raft member remove` takes the vote of one that runs",
 			name, all[i].Addr)
 	}
 	return &all[i].Server, nil
@@ -126,28 +130,28 @@ func seatOf(ctx context.Context, s *session.Session, name events.NodeName) (*emb
 
 // knowsMember asks a member whether it keeps anything for the removed member. It fails if that member would refuse the
 // removal.
-func knowsMember(ctx context.Context, s *session.Session, caller session.Caller, m session.Member, name events.NodeName) (bool, error) {
-	st, r, ok := s.StatusOf(ctx, caller, m, session.ReplyTimeout)
+func knowsMember(ctx context.Context, s *Session, caller Caller, m Member, name events.NodeName) (bool, error) {
+	st, r, ok := s.StatusOf(ctx, caller, m, ReplyTimeout)
 	if !ok {
-		return false, session.Fail("%s can't be asked (%s). Nothing was changed; if it is gone too, wait until `regent list` lacks it",
+		return false, Fail("%s can't be asked (%s). Nothing was changed; if it is gone too, wait until `regent list` lacks it",
 			m.Name, r.Text)
 	}
 	for _, standby := range st.Replication {
 		if events.SlotName(standby.Name) == events.SlotName(name) {
-			return false, session.Fail("%s still streams from %s. Stop its PostgreSQL; "+
+			return false, Fail("%s still streams from %s. Stop its PostgreSQL; "+
 				"the connection of a dead host ends within wal_sender_timeout", name, m.Name)
 		}
 	}
 	r = askRemoval(ctx, s, caller, m, name, true)
 	if r.Status != http.StatusOK && r.Status != http.StatusNotFound && r.Status != http.StatusNotImplemented {
-		return false, session.Fail("%s refuses, status code=%d, (%s). Nothing was changed", m.Name, r.Status, r.Text)
+		return false, Fail("%s refuses, status code=%d, (%s). Nothing was changed", m.Name, r.Status, r.Text)
 	}
 	return r.Status == http.StatusOK, nil
 }
 
 func askRemoval(
-	ctx context.Context, s *session.Session, caller session.Caller, m session.Member, name events.NodeName, check bool,
-) session.Reply {
+	ctx context.Context, s *Session, caller Caller, m Member, name events.NodeName, check bool,
+) Reply {
 	body := pyjson.Object()
 	body.Set("name", pyjson.String(string(name)))
 	body.Set("check", pyjson.Bool(check))
@@ -155,12 +159,12 @@ func askRemoval(
 }
 
 // removeFromStore removes the vote first, because the store may refuse that.
-func removeFromStore(ctx context.Context, s *session.Session, r remains) error {
-	if raft, ok := s.Store.(raftMembers); ok && r.seat != nil {
-		within, cancel := context.WithTimeout(ctx, changeTimeout)
+func removeFromStore(ctx context.Context, s *Session, r remains) error {
+	if raft, ok := s.Store.(RaftMembers); ok && r.seat != nil {
+		within, cancel := context.WithTimeout(ctx, RaftTimeout)
 		defer cancel()
 		if _, err := raft.RemoveMember(within, r.seat.ID, false); err != nil {
-			return raftFailure(err)
+			return RaftFailure(err)
 		}
 		s.App.Printf("%s has no place in the store any more; `regent doctor` says what the rest survives\n", r.name)
 	}
@@ -169,22 +173,22 @@ func removeFromStore(ctx context.Context, s *session.Session, r remains) error {
 	if !listed {
 		return nil
 	}
-	err := commitRemoval(ctx, s, dcs.Txn{
-		Guards: []dcs.Guard{sameLeader(r.cluster), {Key: key, Version: kv.Version}},
+	err := s.CommitRemoval(ctx, dcs.Txn{
+		Guards: []dcs.Guard{r.cluster.SameLeader(), {Key: key, Version: kv.Version}},
 		Writes: []dcs.Write{{Key: key, Delete: true}},
 	})
 	if err != nil {
 		now, unread := s.View(ctx) // its lease may have ended, or only the answer was lost
 		if _, there := now.Find(r.name); there || unread != nil {
-			return session.Fail("The key of %s may still be there: %v. Repeat the command", r.name, err)
+			return Fail("The key of %s may still be there: %v. Repeat the command", r.name, err)
 		}
 	}
 	s.App.Println("Its key is deleted")
 	return nil
 }
 
-func removeSlots(ctx context.Context, s *session.Session, caller session.Caller, r remains) error {
-	var left []session.Member
+func removeSlots(ctx context.Context, s *Session, caller Caller, r remains) error {
+	var left []Member
 	for _, m := range r.others {
 		leads := m.Name == r.cluster.Leader.Name
 		switch reply := askRemoval(ctx, s, caller, m, r.name, false); {
@@ -197,14 +201,70 @@ func removeSlots(ctx context.Context, s *session.Session, caller session.Caller,
 		case reply.Status == http.StatusNotImplemented:
 			s.App.Printf("%s runs Patroni or an older Regent, and drops the slot within member_slots_ttl\n", m.Name)
 		case leads:
-			return session.Fail("The slot of %s may be left on all members: %s: %s. Repeat the command", r.name, m.Name, reply.Text)
+			return Fail("The slot of %s may be left on all members: %s: %s. Repeat the command", r.name, m.Name, reply.Text)
 		default:
 			s.Report(reply, m.Name, "drop slot")
 			left = append(left, m)
 		}
 	}
 	if len(left) > 0 {
-		return session.Fail("The slot of %s may be left on %s. Repeat the command", r.name, session.JoinNames(left))
+		return Fail("The slot of %s may be left on %s. Repeat the command", r.name, JoinNames(left))
 	}
 	return nil
+}
+
+// Reachable names a part of the member that takes connections; empty: none does.
+func (s *Session) Reachable(ctx context.Context, m Member) (string, error) {
+	targets := map[string]string{}
+	if at, ok := m.Upstream(); ok {
+		targets["PostgreSQL"] = net.JoinHostPort(at.Host, strconv.Itoa(at.Port))
+	}
+	if u, err := url.Parse(m.APIURL); err == nil && u.Host != "" {
+		targets["agent"] = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))
+	}
+	for _, what := range slices.Sorted(maps.Keys(targets)) {
+		within, cancel := context.WithTimeout(ctx, 2*time.Second)
+		err := s.App.Env.Connect(within, targets[what])
+		cancel()
+		if ctx.Err() != nil {
+			return "", ctx.Err()
+		}
+		if err == nil {
+			return what, nil
+		}
+	}
+	return "", nil
+}
+
+// SameLeader returns a guard that the leader key is unchanged since that view.
+func (c Cluster) SameLeader() dcs.Guard {
+	kv, there := c.Stored.Get(dcs.KeyLeader)
+	return dcs.Guard{Key: dcs.KeyLeader, Absent: !there, Version: kv.Version}
+}
+
+// CommitRemoval is Commit, with an error that tells the operator if a guard has failed.
+func (s *Session) CommitRemoval(ctx context.Context, txn dcs.Txn) error {
+	err := s.Commit(ctx, txn)
+	if errors.Is(err, dcs.ErrRefused) {
+		return errors.New("the cluster has changed meanwhile")
+	}
+	return err
+}
+
+// RaftMembers is what these commands need of the embedded store's client.
+type RaftMembers interface {
+	Members(ctx context.Context) ([]embedded.Member, error)
+	AddMember(ctx context.Context, addr string, voter bool) (embedded.Server, error)
+	RemoveMember(ctx context.Context, which string, force bool) (embedded.Server, error)
+}
+
+// RaftTimeout limits a change of the store's members. A new member must catch up within it.
+const RaftTimeout = 30 * time.Second
+
+// RaftFailure says what to do about a change whose outcome isn't known.
+func RaftFailure(err error) error {
+	if errors.Is(err, dcs.ErrUnknown) {
+		return fmt.Errorf("%w\nIt may have happened: look with `regent raft member list`, or repeat the command, which is harmless", err)
+	}
+	return err
 }

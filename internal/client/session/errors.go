@@ -3,8 +3,6 @@ package session
 import (
 	"errors"
 	"fmt"
-
-	"github.com/spf13/cobra"
 )
 
 // The exit codes.
@@ -43,16 +41,3 @@ func Fail(format string, args ...any) error { return Failure(fmt.Sprintf(format,
 
 // ErrAborted means that the operator interrupted a prompt, or ended the input.
 var ErrAborted = errors.New("aborted")
-
-// UsageError is a wrong call of a command.
-type UsageError struct {
-	Cmd  *cobra.Command
-	Text string
-}
-
-func (u *UsageError) Error() string { return u.Text }
-
-// Usage reports a wrong call of cmd. It is printed with the usage line, and the exit code is 2.
-func Usage(cmd *cobra.Command, format string, args ...any) error {
-	return &UsageError{Cmd: cmd, Text: fmt.Sprintf(format, args...)}
-}

@@ -6,40 +6,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
-
-	"github.com/pgregent/regent/internal/cli/session"
 	"github.com/pgregent/regent/internal/client/restclient"
+	"github.com/pgregent/regent/internal/client/session"
 )
 
 // checkTimeout is how long an agent may take to try its new binary.
 const checkTimeout = 30 * time.Second
 
-// AddUpgrade adds --rolling, for all agents, to the command that upgrades one. Its argument is a configuration file.
-func AddUpgrade(a *session.App, cmd *cobra.Command) {
-	var rolling, force bool
-	var timeout string
-	f := cmd.Flags()
-	f.BoolVar(&rolling, "rolling", false, "upgrade the agents of all members, one at a time")
-	f.StringVar(&timeout, "timeout", "", "with --rolling: `SECONDS` that a member may take to be healthy again (300)")
-	f.BoolVar(&force, "force", false, "with --rolling: do not ask for confirmation")
-	a.TargetFlags(cmd)
-	one := cmd.RunE
-	all := a.On(func(ctx context.Context, s *session.Session) error { return upgradeRolling(ctx, s, timeout, force) })
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if !rolling {
-			return one(cmd, args)
-		}
-		if len(args) == 1 {
-			a.Target.File = args[0]
-		}
-		return all(cmd, nil)
-	}
-}
-
-// upgradeRolling needs no plan, because each agent knows whether it runs the installed binary, and which of its
-// settings need a restart.
-func upgradeRolling(ctx context.Context, s *session.Session, timeout string, force bool) error {
+// Upgrade upgrades the agents of all members. It needs no plan, because each agent knows whether it runs the installed
+// binary, and which of its settings need a restart.
+func Upgrade(ctx context.Context, s *session.Session, timeout string, force bool) error {
 	r, err := newRoll(s, timeout)
 	if err != nil {
 		return err
