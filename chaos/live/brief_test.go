@@ -2,7 +2,6 @@ package live
 
 import (
 	"cmp"
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -150,10 +149,10 @@ func timeFaults(s *Script) (lasted func() time.Duration) {
 			continue
 		}
 		timed := *step.verb
-		timed.do = func(ctx context.Context, r *run, args []string) error {
+		timed.do = func(c call) error {
 			from = cmp.Or(from, time.Now())
 			defer func() { to = time.Now() }()
-			return step.verb.do(ctx, r, args)
+			return step.verb.do(c)
 		}
 		s.Steps[i].verb = &timed
 	}

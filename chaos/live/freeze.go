@@ -19,10 +19,10 @@ const writeAfterThaw = 500 * time.Millisecond
 // measure it, because they time out and disconnect.
 func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	var stale *workload.Stale
-	if r.lab.load.Watcher.Roles()[n.Name()] == history.Primary {
+	if r.load.Watcher.Roles()[n.Name()] == history.Primary {
 		r.frozenPrimaries++
 		// If the connection fails, freeze anyway. The result then shows that this thaw was not measured.
-		stale, _ = workload.OpenStale(ctx, r.lab.load.Origin, n.Name(), n.DSN())
+		stale, _ = workload.OpenStale(ctx, r.load.Origin, n.Name(), n.DSN())
 	}
 	f, err := n.Freeze(sandbox.Whole)
 	if err != nil {
@@ -33,7 +33,7 @@ func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	}
 	interval := history.Freeze{Node: n.Name(), From: r.now()}
 	thawed := r.writeUntilRefused(stale)
-	r.frozen[string(sandbox.Whole)+" "+n.Name()] = func() {
+	r.frozen[frozenPart{n, sandbox.Whole}] = func() {
 		interval.To = r.now()
 		f.Thaw()
 		r.freezes = append(r.freezes, interval)
@@ -73,4 +73,10 @@ func (r *run) writeUntilRefused(stale *workload.Stale) (thawed func()) {
 			_ = sandbox.Pause(ctx, writeAfterThaw) // also ends with the script
 		})
 	}
+}
+
+// frozenPart is the key of the function that thaws it.
+type frozenPart struct {
+	node *sandbox.Node
+	part sandbox.Part
 }

@@ -45,7 +45,7 @@ func allStores() []sandbox.StoreKind {
 	return slices.Concat(sandbox.StoreKinds(), sandbox.KubernetesKinds())
 }
 
-func (r *run) kubernetes() *sandbox.Kubernetes { return r.lab.Stores.Kubernetes }
+func (r *run) kubernetes() *sandbox.Kubernetes { return r.Stores.Kubernetes }
 
 // apiServer implements storeFaults for Kubernetes.
 type apiServer struct{ servers }
@@ -54,63 +54,55 @@ func (s apiServer) stop(context.Context) error { return s.r.kubernetes().API.Sig
 func (s apiServer) run(context.Context) error  { return s.r.kubernetes().API.Signal(syscall.SIGCONT) }
 
 func kubernetesVerbs() []Verb {
-	on := []Kind{Do}
 	return []Verb{
-		{Kinds: on, Form: "kill the API server", Needs: onKubernetes, Doc: "Sends SIGKILL. Its host refuses connections. Its etcd keeps running.",
-			do: func(_ context.Context, r *run, _ []string) error { return r.kubernetes().API.Kill() }},
-		{Kinds: on, Form: "start the API server", Needs: onKubernetes, Doc: "Starts it again. Ends when it is ready.",
-			do: func(ctx context.Context, r *run, _ []string) error { return r.kubernetes().Run(ctx) }},
-		{Kinds: on, Form: "make the API server throttle", Needs: onKubernetes, do: throttleAPIServer,
+		{Form: "kill the API server", Needs: onKubernetes, Doc: "Sends SIGKILL. Its host refuses connections. Its etcd keeps running.",
+			do: func(c call) error { return c.kubernetes().API.Kill() }},
+		{Form: "start the API server", Needs: onKubernetes, Doc: "Starts it again. Ends when it is ready.",
+			do: func(c call) error { return c.kubernetes().Run(c.ctx) }},
+		{Form: "make the API server throttle", Needs: onKubernetes, do: throttleAPIServer,
 			Doc: "Its flow control answers new requests of members and commands with 429, until `end the disturbance`. Open watches go on."},
-		{Kinds: on, Form: "restart the controller manager", Needs: onKubernetes, do: restartControllers,
+		{Form: "restart the controller manager", Needs: onKubernetes, do: restartControllers,
 			Doc: "Kills it if it runs, and starts it. Ends when it maintains Endpoints. It runs until the script ends."},
-		{Kinds: on, Form: "rotate the tokens", Needs: onKubernetes, Ours: true,
+		{Form: "rotate the tokens", Needs: onKubernetes, Ours: true,
 			Doc: "Revokes all tokens, and at once writes new ones to the token files. Ends when an old one gets 401.",
-			do:  func(ctx context.Context, r *run, _ []string) error { return r.kubernetes().RotateTokens(ctx) }},
-		{Kinds: on, Form: "replace the pod of NODE", Needs: onKubernetes,
+			do:  func(c call) error { return c.kubernetes().RotateTokens(c.ctx) }},
+		{Form: "replace the pod of NODE", Needs: onKubernetes,
 			Doc: "Force-deletes the pod object, and creates one with the same name and a new UID. The member keeps running with its old token.",
-			do: func(ctx context.Context, r *run, a []string) error {
-				return r.at(a[0], func(n *sandbox.Node) error { return r.kubernetes().ReplacePod(ctx, n) })
-			}},
-		{Kinds: on, Form: "start NODE in the pod of NODE", Needs: onKubernetes, do: startInPod,
+			do:  func(c call) error { return c.kubernetes().ReplacePod(c.ctx, c.node) }},
+		{Form: "start NODE in the pod of NODE", Needs: onKubernetes, do: startInPod,
 			Doc: "Starts the first member's agent, on its own host and data, with the name and a token of the second member's pod."},
-		{Kinds: on, Form: "delete the leader object", Needs: onKubernetes, Doc: "Deletes the ConfigMap or Endpoints with the leader lock.",
-			do: func(ctx context.Context, r *run, _ []string) error {
-				_, err := r.kubernetes().Admin(ctx, http.MethodDelete, r.kubernetes().LeaderPath(), "")
+		{Form: "delete the leader object", Needs: onKubernetes, Doc: "Deletes the ConfigMap or Endpoints with the leader lock.",
+			do: func(c call) error {
+				_, err := c.kubernetes().Admin(c.ctx, http.MethodDelete, c.kubernetes().LeaderPath(), "")
 				return err
 			}},
-		{Kinds: []Kind{WaitFor, Expect}, Form: routesTo, Needs: onKubernetes,
-			Doc: "Only that member's pod has the leader's role label. On Endpoints, the Service has only that member's address.",
-			holds: func(ctx context.Context, r *run, a []string) error {
-				return r.at(a[0], func(n *sandbox.Node) error { return r.kubernetes().RoutesTo(ctx, n) })
-			}},
+		{Form: routesTo, Needs: onKubernetes,
+			Doc:   "Only that member's pod has the leader's role label. On Endpoints, the Service has only that member's address.",
+			holds: func(c call) error { return c.kubernetes().RoutesTo(c.ctx, c.node) }},
 	}
 }
 
-func throttleAPIServer(ctx context.Context, r *run, _ []string) error {
-	end, err := r.kubernetes().Throttle(ctx, sandbox.Namespace)
+func throttleAPIServer(c call) error {
+	end, err := c.kubernetes().Throttle(c.ctx, sandbox.Namespace)
 	if err != nil {
 		return err
 	}
 	end = sync.OnceValue(end)
-	r.lasts(end)
-	r.undo = append(r.undo, end) // for a script that fails first
+	c.lasts(end)
+	c.undo = append(c.undo, end) // for a script that fails first
 	return nil
 }
 
-func restartControllers(ctx context.Context, r *run, _ []string) error {
-	k := r.kubernetes()
-	r.undo = append(r.undo, k.Controllers.Kill)
-	return errors.Join(k.Controllers.Kill(), k.StartControllers(ctx))
+func restartControllers(c call) error {
+	k := c.kubernetes()
+	c.undo = append(c.undo, k.Controllers.Kill)
+	return errors.Join(k.Controllers.Kill(), k.StartControllers(c.ctx))
 }
 
-func startInPod(ctx context.Context, r *run, a []string) error {
-	n, owner, err := r.two(a[0], a[1])
-	if err != nil {
+func startInPod(c call) error {
+	n, owner := c.node, c.other
+	if err := c.kubernetes().MoveInto(c.ctx, n, owner.Name()); err != nil {
 		return err
 	}
-	if err := r.kubernetes().MoveInto(ctx, n, owner.Name()); err != nil {
-		return err
-	}
-	return startAgent(ctx, r, a[:1])
+	return startAgent(c)
 }

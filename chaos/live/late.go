@@ -70,7 +70,7 @@ func (r *run) tolerate(s severity, text string) {
 
 // noteIfLate records that something has happened only during Options.grace.
 func (r *run) noteIfLate(what string, began time.Time, limit time.Duration) {
-	if took := time.Since(began); r.lab.o.grace > 0 && took > limit {
+	if took := time.Since(began); r.o.grace > 0 && took > limit {
 		r.tolerate(late, fmt.Sprintf("%s: only after %s, not within %s", what, took.Round(time.Millisecond), limit))
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -111,7 +112,7 @@ func (p *parser) header(word string) func(string) {
 				p.wrong("members are 2, 3 or 5, not %q", v)
 				return
 			}
-			p.s.Members = count(v)
+			p.s.Members, _ = strconv.Atoi(v)
 		}
 	case "layouts":
 		return p.layouts

@@ -138,7 +138,10 @@ func TestEveryVerbCanBeWrittenAndDoesOneThing(t *testing.T) {
 		if does != 1 || v.Doc == "" {
 			t.Errorf("%q does %d things, and its contract is %q", v.Form, does, v.Doc)
 		}
-		for _, k := range v.Kinds {
+		for _, k := range Kinds() {
+			if !v.follows(k) {
+				continue
+			}
 			words := strings.Fields(v.Form)
 			for i, w := range words {
 				if argument(w) != nil {

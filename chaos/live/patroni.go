@@ -41,7 +41,7 @@ func (s *Script) common() bool {
 
 // leftOut reports whether a step is skipped, because it is for another store or Patroni lacks the feature.
 func (r *run) leftOut(s Step) bool {
-	return len(s.On) > 0 && !slices.Contains(s.On, r.lab.key.store) || r.lab.key.program == sandbox.Patroni && s.verb.Ours
+	return len(s.On) > 0 && !slices.Contains(s.On, r.key.store) || r.key.program == sandbox.Patroni && s.verb.Ours
 }
 
 // Beside writes the Markdown table that compares Regent with Patroni.

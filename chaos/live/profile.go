@@ -63,15 +63,15 @@ func plannedForms() []string {
 
 // excuse tells the profile that the step is a fault and may cause an unclean shutdown. Call it before the step.
 func (r *run) excuse(s Step) {
-	p := r.lab.Profile
+	p := r.Profile
 	if p == nil || s.Kind != Do {
 		return
 	}
-	n, _ := r.node(strings.Join(s.args, " ")) // nil unless the step names just a member
+	n, _ := r.member(strings.Join(s.args, " ")) // nil unless the step names just a member
 	switch form := s.verb.Form; {
 	case form == "reinit NODE" && n != nil:
 		p.Excuse(n)
-	case form == "stop agent of NODE" && r.lab.Stores == nil && r.agents() <= r.script.Members/2+1:
+	case form == "stop agent of NODE" && r.Stores == nil && r.agents() <= r.script.Members/2+1:
 		p.Excuse() // the embedded store loses its majority, and the primary its lease
 	case !slices.Contains(plannedForms(), form):
 		p.Excuse()
@@ -83,7 +83,7 @@ func (r *run) excuse(s Step) {
 
 // agents counts the running agents.
 func (r *run) agents() (count int) {
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range r.Cluster.Nodes() {
 		if _, runs := n.AgentPID(); runs {
 			count++
 		}
@@ -94,7 +94,7 @@ func (r *run) agents() (count int) {
 // verify adds the profile's checks to the evidence. A row whose cluster has not recovered gets none of them, so it
 // must not count as merely late.
 func (r *run) verify(ctx context.Context, e *judge.Evidence) *production.Report {
-	p := r.lab.Profile
+	p := r.Profile
 	if p == nil {
 		return nil
 	}
@@ -104,7 +104,7 @@ func (r *run) verify(ctx context.Context, e *judge.Evidence) *production.Report 
 	}
 	// If a step stopped or crashed the primary and it restarted in place, it had to write or replay all dirty pages. No
 	// agent can avoid that, so the outage limits grow by that time.
-	if timeline, err := r.lab.timeline(ctx); r.primaryEnded && err == nil && timeline == r.timeline {
+	if timeline, err := r.timeline(ctx); r.primaryEnded && err == nil && timeline == r.firstTimeline {
 		for i, b := range e.Bounds {
 			if b.Figure == judge.Outage && !b.AtLeast {
 				e.Bounds[i].Value += int64(p.Sizes.Recovery())
@@ -116,9 +116,9 @@ func (r *run) verify(ctx context.Context, e *judge.Evidence) *production.Report 
 	return &report
 }
 
-func hideArchive(_ context.Context, r *run, _ []string) error {
-	if r.lab.Profile == nil {
+func hideArchive(c call) error {
+	if c.Profile == nil {
 		return nil
 	}
-	return r.lab.Profile.HideArchive()
+	return c.Profile.HideArchive()
 }

@@ -147,9 +147,9 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	result.Undone, result.Happened = r.undone, r.happened
 	e := r.evidence(ctx, &result)
 	result.Decisions = r.journals(&e)
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range r.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = arena.LoggedTakeovers(r.lab.load.Origin, r.lab.Cluster.TTL(), n, r.began)
+			e.Takeovers = arena.LoggedTakeovers(r.load.Origin, r.Cluster.TTL(), n, r.began)
 		}
 	}
 	result.Told = r.compareOutage(ctx, &e)
@@ -220,7 +220,7 @@ func (r *run) resetSettings(ctx context.Context) error {
 	var errs []error
 	for _, setting := range r.settings() {
 		name, _, _ := strings.Cut(setting, "=")
-		if r.lab.Profile == nil || !production.Needs(name) {
+		if r.Profile == nil || !production.Needs(name) {
 			errs = append(errs, r.set(ctx, name+"=null"))
 		}
 	}
@@ -236,7 +236,7 @@ func (r *run) timePowerFailure(ctx context.Context, e *judge.Evidence, result *R
 		return
 	}
 	var err error
-	if result.Recovery, err = r.lab.Profile.TimeRecovery(ctx); err != nil {
+	if result.Recovery, err = r.Profile.TimeRecovery(ctx); err != nil {
 		e.Broken = append(e.Broken, fmt.Sprintf("time crash recovery: %v", err))
 	}
 }
@@ -245,9 +245,9 @@ func (r *run) timePowerFailure(ctx context.Context, e *judge.Evidence, result *R
 func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	ctx, cancel := context.WithTimeout(ctx, readWithin)
 	defer cancel()
-	a := r.lab.load
+	a := r.load
 	e := a.Evidence(ctx, r.from)
-	e.Fault, e.Freezes, e.LostBefore, e.MayLose = "row "+r.script.Row, r.freezes, r.lab.lost, r.mayLose && !r.script.Synchronous()
+	e.Fault, e.Freezes, e.LostBefore, e.MayLose = "row "+r.script.Row, r.freezes, r.lost, r.mayLose && !r.script.Synchronous()
 	e.MayBeTwo, e.Bounds, e.Broken, e.Noticed = r.mayBeTwo, r.bounds, append(r.broken, e.Broken...), map[string]time.Duration{}
 	if r.script.disturbs() { // a promotion leaves a trace, however seldom a slowed member could be polled
 		e.MinRate = 0
@@ -261,11 +261,11 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	for _, m := range r.serverFreezes {
 		e.Mute = append(e.Mute, *m)
 	}
-	timeline, err := r.lab.timeline(ctx)
+	timeline, err := r.timeline(ctx)
 	if err == nil { // a cluster without a primary fails for that reason
-		result.Failovers = int(timeline - r.timeline)
+		result.Failovers = int(timeline - r.firstTimeline)
 	}
-	if e.Others, err = r.lab.localWriterLogs(ctx); err != nil {
+	if e.Others, err = r.localWriterLogs(ctx); err != nil {
 		e.Broken = append(e.Broken, err.Error())
 	}
 	if r.lists != nil {
@@ -275,7 +275,7 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	}
 	for _, s := range r.stale {
 		e.WriterSpans = append(e.WriterSpans, s.Spans()...)
-		lost, err := s.Lost(ctx, r.lab.Cluster.DSN())
+		lost, err := s.Lost(ctx, r.Cluster.DSN())
 		result.StaleAcked, result.StaleLost = result.StaleAcked+s.Acked(), result.StaleLost+lost
 		if err != nil {
 			e.Broken = append(e.Broken, err.Error())
@@ -291,16 +291,16 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 // evidence the takeovers, the timelines on which each member was primary, and when agents noticed that their server was
 // down. It returns how many decisions were recomputed.
 func (r *run) journals(e *judge.Evidence) (decisions int) {
-	if r.lab.key.program == sandbox.Patroni {
+	if r.key.program == sandbox.Patroni {
 		return 0 // Patroni has no journal
 	}
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range r.Cluster.Nodes() {
 		timelines := map[uint32]bool{}
 		report, err := replay.CheckEach(n.JournalDir(), replay.AnyProgram, func(before, after fsm.State, d fsm.Decision) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
-			e.Takeovers = append(e.Takeovers, arena.Takeovers(r.lab.load.Origin, after, d)...)
+			e.Takeovers = append(e.Takeovers, arena.Takeovers(r.load.Origin, after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

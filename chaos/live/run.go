@@ -33,27 +33,27 @@ const (
 
 // run is one script on one lab.
 type run struct {
-	lab    *lab
+	*lab
 	script *Script
 	runID  string // unique among the runs of a lab
 	names  map[string]*sandbox.Node
 
-	began    time.Time
-	from     time.Duration // when the first step began, on the history's clock
-	stepAt   time.Duration // when the present step began
-	servers  map[string]int
-	logAt    map[string]int
-	timeline uint64
-	unknown  int   // unanswered inserts before the script
-	acked    int   // acknowledged inserts before the script
-	redo     int64 // bytes of WAL since the last checkpoint, when the script began
+	began         time.Time
+	from          time.Duration // when the first step began, on the history's clock
+	stepAt        time.Duration // when the present step began
+	servers       map[string]int
+	logAt         map[string]int
+	firstTimeline uint64
+	unknown       int   // unanswered inserts before the script
+	acked         int   // acknowledged inserts before the script
+	redo          int64 // bytes of WAL since the last checkpoint, when the script began
 
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
 	mayHappen         bool
 	mayChangeStandbys bool
 	primaryEnded      bool // a step stopped or crashed the primary's PostgreSQL
-	frozen            map[string]func()
+	frozen            map[frozenPart]func()
 	freezes           []history.Freeze
 	serverFreezes     []*history.Freeze // of PostgreSQL alone; complete once work is done
 	frozenPrimaries   int               // primaries whose whole node was frozen
@@ -88,18 +88,18 @@ type run struct {
 func newRun(l *lab, s *Script) *run {
 	return &run{
 		lab: l, script: s, names: map[string]*sandbox.Node{}, servers: map[string]int{}, logAt: map[string]int{},
-		frozen: map[string]func(){}, downAt: map[string]time.Time{}, written: map[string]int{}, severities: map[string]severity{},
+		frozen: map[frozenPart]func(){}, downAt: map[string]time.Time{}, written: map[string]int{}, severities: map[string]severity{},
 	}
 }
 
-func (r *run) now() time.Duration { return r.lab.load.Now() }
+func (r *run) now() time.Duration { return r.load.Now() }
 
-// node resolves a NODE argument.
-func (r *run) node(name string) (*sandbox.Node, error) {
+// member resolves a NODE argument.
+func (r *run) member(name string) (*sandbox.Node, error) {
 	if name == "leader" {
-		for member, role := range r.lab.load.Watcher.Roles() {
+		for member, role := range r.load.Watcher.Roles() {
 			if role == history.Primary {
-				return r.lab.Cluster.Node(member), nil
+				return r.Cluster.Node(member), nil
 			}
 		}
 		return nil, sandbox.ErrNoPrimary
@@ -110,29 +110,21 @@ func (r *run) node(name string) (*sandbox.Node, error) {
 	return nil, fmt.Errorf("nobody is called %q", name)
 }
 
-func (r *run) at(name string, do func(*sandbox.Node) error) error {
-	n, err := r.node(name)
-	if err != nil {
-		return err
-	}
-	return do(n)
-}
-
 func (r *run) isFrozen(n *sandbox.Node) bool {
-	return r.frozen[string(sandbox.Whole)+" "+n.Name()] != nil || r.frozen[string(sandbox.Agent)+" "+n.Name()] != nil
+	return r.frozen[frozenPart{n, sandbox.Whole}] != nil || r.frozen[frozenPart{n, sandbox.Agent}] != nil
 }
 
 // settle applies the settings, waits until the cluster is whole with them, and names the members.
 func (r *run) settle(ctx context.Context) error {
-	profile := r.lab.Profile
+	profile := r.Profile
 	if profile != nil {
-		if err := profile.Prepare(ctx, !r.lab.o.CleanPages); err != nil {
+		if err := profile.Prepare(ctx, !r.o.CleanPages); err != nil {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, settleWithin+r.lab.slack())
+	ctx, cancel := context.WithTimeout(ctx, settleWithin+r.slack())
 	defer cancel()
-	if err := r.await(ctx, r.lab.wholeNow); err != nil {
+	if err := r.await(ctx, r.wholeNow); err != nil {
 		return err
 	}
 	for _, setting := range r.settings() {
@@ -140,15 +132,15 @@ func (r *run) settle(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := errors.Join(r.lab.separate(), r.nameMembers(ctx)); err != nil {
+	if err := errors.Join(r.separate(), r.nameMembers(ctx)); err != nil {
 		return err
 	}
 	if profile != nil {
-		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.lab.wholeNow)); err != nil {
+		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.wholeNow)); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(r.connectApplication(ctx), r.lab.load.AwaitSteady(ctx)); err != nil {
+	if err := errors.Join(r.connectApplication(ctx), r.load.AwaitSteady(ctx)); err != nil {
 		return err
 	}
 	return r.remember(ctx)
@@ -156,22 +148,22 @@ func (r *run) settle(ctx context.Context) error {
 
 // settings returns those of the script that its cluster does not have from the start.
 func (r *run) settings() []string {
-	return slices.DeleteFunc(slices.Clone(r.script.Settings), func(s string) bool { return r.lab.key.sync && s == synchronous })
+	return slices.DeleteFunc(slices.Clone(r.script.Settings), func(s string) bool { return r.key.sync && s == synchronous })
 }
 
 // nameMembers waits for the synchronous standbys that the settings ask for, and gives the members their names.
 func (r *run) nameMembers(ctx context.Context) error {
-	primary, err := r.lab.Cluster.AwaitStreaming(ctx)
+	primary, err := r.Cluster.AwaitStreaming(ctx)
 	if err != nil {
 		return err
 	}
 	var rest []*sandbox.Node
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range r.Cluster.Nodes() {
 		if n != primary {
 			rest = append(rest, n)
 		}
 	}
-	rest = r.lab.neighboursLast(primary, rest)
+	rest = r.neighboursLast(primary, rest)
 	err = r.await(ctx, func(ctx context.Context) error {
 		names, _ := standbys(ctx, r)
 		if len(names) != r.script.standbys() {
@@ -194,7 +186,7 @@ func (r *run) nameMembers(ctx context.Context) error {
 // remember records the state before the first step, for later comparison.
 func (r *run) remember(ctx context.Context) (err error) {
 	err = r.look(ctx, func(ctx context.Context) (err error) {
-		if r.timeline, err = r.lab.timeline(ctx); err != nil {
+		if r.firstTimeline, err = r.timeline(ctx); err != nil {
 			return err
 		}
 		return query(ctx, r.names["primary"], `SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), redo_lsn)::bigint FROM pg_control_checkpoint()`,
@@ -203,13 +195,13 @@ func (r *run) remember(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range r.Cluster.Nodes() {
 		r.servers[n.Name()], _ = n.PostmasterPID()
 		r.logAt[n.Name()] = logSize(n)
 	}
 	r.began, r.from = time.Now(), r.now()
 	r.runID = fmt.Sprint(r.script.Name, " ", r.from)
-	r.unknown, r.acked = len(r.lab.load.Writer.Log().Unknown), r.lab.load.Writer.Acked()
+	r.unknown, r.acked = len(r.load.Writer.Log().Unknown), r.load.Writer.Acked()
 	return nil
 }
 
@@ -268,7 +260,7 @@ func (r *run) play(ctx context.Context) {
 		text := fmt.Sprintf("line %d: %s: %v", s.Line, s.Text, err)
 		switch {
 		case err == nil:
-		case r.lab.o.grace > 0 && s.Kind == Expect && s.aboutProgress():
+		case r.o.grace > 0 && s.Kind == Expect && s.aboutProgress():
 			r.tolerate(disturbed, text)
 		default:
 			r.broken, r.undone = append(r.broken, text), s.Kind == Do
@@ -284,7 +276,7 @@ func (r *run) play(ctx context.Context) {
 // startLists starts clients that append to lists and read them until the script ends. In synchronous mode, their
 // history must be linearizable.
 func (r *run) startLists() {
-	c, a := r.lab.Cluster, r.lab.load
+	c, a := r.Cluster, r.load
 	r.lists = workload.NewLists(workload.ListsConfig{DSN: c.DSN(), Nodes: c.PortNames(), Members: c.Targets(), Origin: a.Origin})
 	_ = r.look(r.over, r.lists.Prepare)           // on failure, Run retries
 	r.work.Go(func() { _ = r.lists.Run(r.over) }) // returns nil when the script ends
@@ -292,36 +284,37 @@ func (r *run) startLists() {
 
 func (r *run) step(ctx context.Context, s Step) (err error) {
 	r.stepAt = r.now()
-	ttl := r.lab.Cluster.TTL()
+	ttl := r.Cluster.TTL()
 	limit := stepWithin + ttl
 	if s.Within != (Span{}) {
 		limit = s.Within.Of(ttl)
 	}
-	limit += r.lab.slack()
+	limit += r.slack()
 	if s.Kind != Expect && s.aboutProgress() {
 		defer func(began time.Time, limit time.Duration) {
 			if err == nil {
 				r.noteIfLate(fmt.Sprintf("line %d: %s", s.Line, s.Text), began, limit)
 			}
 		}(time.Now(), limit)
-		limit += r.lab.o.grace
+		limit += r.o.grace
 	}
 	r.excuse(s)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	holds := func(ctx context.Context) error { return s.verb.holds(ctx, r, s.args) }
+	holds := func(ctx context.Context) error { return r.apply(ctx, s, s.verb.holds) }
 	switch {
 	case s.Kind == Allow:
 		return nil
 	case s.verb.bound != nil:
-		b, err := r.resolve(s)
-		onlyMeasured := r.lab.key.program == sandbox.Patroni && r.script.BreaksALink()
-		if !r.lab.o.untimed && !onlyMeasured || !aboutSpeed(b) {
-			r.bounds = append(r.bounds, b)
-		}
-		return err
+		return r.apply(ctx, s, func(c call) error {
+			onlyMeasured := r.key.program == sandbox.Patroni && r.script.BreaksALink()
+			if b := s.verb.bound(c); !r.o.untimed && !onlyMeasured || !aboutSpeed(b) {
+				r.bounds = append(r.bounds, b)
+			}
+			return nil
+		})
 	case s.Kind == Do:
-		return s.verb.do(ctx, r, s.args)
+		return r.apply(ctx, s, s.verb.do)
 	case s.Kind == WaitFor:
 		if err := r.await(ctx, holds); err != nil {
 			return fmt.Errorf("not within %s: %w", limit, err)
@@ -342,14 +335,14 @@ func (r *run) step(ctx context.Context, s Step) (err error) {
 
 // whole waits for the cluster to recover after the last step.
 func (r *run) whole(ctx context.Context) {
-	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.lab.links) > 0 || len(r.lasting) > 0 {
+	if len(r.frozen) > 0 || len(r.lostServers) > 0 || len(r.links) > 0 || len(r.lasting) > 0 {
 		r.broken = append(r.broken, "the script leaves something frozen, lost or cut")
 	}
-	began, limit := time.Now(), wholeWithin+2*r.lab.Cluster.TTL()+r.lab.slack()
-	ctx, cancel := context.WithTimeout(ctx, limit+r.lab.o.grace)
+	began, limit := time.Now(), wholeWithin+2*r.Cluster.TTL()+r.slack()
+	ctx, cancel := context.WithTimeout(ctx, limit+r.o.grace)
 	defer cancel()
-	if err := r.await(ctx, r.lab.wholeNow); err != nil {
-		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit+r.lab.o.grace, err))
+	if err := r.await(ctx, r.wholeNow); err != nil {
+		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit+r.o.grace, err))
 	} else {
 		r.noteIfLate("whole after the last step", began, limit)
 	}
@@ -367,7 +360,7 @@ func (r *run) watchStreaming() {
 	r.work.Go(func() {
 		for {
 			look, cancel := context.WithTimeout(context.WithoutCancel(r.over), probeTimeout)
-			err := r.lab.allStream(look)
+			err := r.allStream(look)
 			cancel()
 			if err != nil {
 				r.streamed.Store(0)

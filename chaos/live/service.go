@@ -8,28 +8,25 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 func serviceVerbs() []Verb {
 	return []Verb{
-		{Kinds: []Kind{Do}, Form: "start timing the Service", Needs: onKubernetes, do: timeService,
+		{Form: "start timing the Service", Needs: onKubernetes, do: timeService,
 			Doc: "Starts the controller manager unless it runs, and watches the Endpoints of the primary's Service. Ends when they name `primary`."},
-		{Kinds: []Kind{Do}, Form: "finish timing the Service", Needs: onKubernetes,
+		{Form: "finish timing the Service", Needs: onKubernetes,
 			Doc: "Ends when it names only one member, which is not `primary` and has acknowledged an insert. The time until both were " +
 				"true is reported in place of the outage. `outage at most` does not apply to it.",
-			do: func(ctx context.Context, r *run, _ []string) error {
-				old := r.names["primary"].Name()
-				return r.await(ctx, func(context.Context) error { return r.service.stop(old, r.lab.load.Writer.Log().Acks) })
+			do: func(c call) error {
+				old := c.names["primary"].Name()
+				return c.await(c.ctx, func(context.Context) error { return c.service.stop(old, c.load.Writer.Log().Acks) })
 			}},
-		{Kinds: []Kind{Do}, Form: "mark the pod of NODE as not ready", Needs: onKubernetes,
+		{Form: "mark the pod of NODE as not ready", Needs: onKubernetes,
 			Doc: "Does what a kubelet does when the container has ended. It lasts until the script ends.",
-			do: func(ctx context.Context, r *run, a []string) error {
-				return r.at(a[0], func(n *sandbox.Node) error {
-					r.undo = append(r.undo, func() error { return r.kubernetes().SetReady(context.WithoutCancel(ctx), n, true) })
-					return r.kubernetes().SetReady(ctx, n, false)
-				})
+			do: func(c call) error {
+				c.undo = append(c.undo, func() error { return c.kubernetes().SetReady(context.WithoutCancel(c.ctx), c.node, true) })
+				return c.kubernetes().SetReady(c.ctx, c.node, false)
 			}},
 	}
 }
@@ -80,21 +77,21 @@ func (t *serviceTimer) stop(old string, acks []history.Ack) error {
 	return nil
 }
 
-func timeService(ctx context.Context, r *run, _ []string) error {
-	k, t := r.kubernetes(), &r.service
-	if err := k.StartControllers(ctx); err != nil {
+func timeService(c call) error {
+	k, t := c.kubernetes(), &c.service
+	if err := k.StartControllers(c.ctx); err != nil {
 		return err
 	}
-	r.work.Go(func() {
-		t.see(nil, 0, k.WatchService(r.over, func(nodes []string) { t.see(nodes, r.now(), nil) }))
+	c.work.Go(func() {
+		t.see(nil, 0, k.WatchService(c.over, func(nodes []string) { t.see(nodes, c.now(), nil) }))
 	})
-	err := r.await(ctx, func(context.Context) error {
+	err := c.await(c.ctx, func(context.Context) error {
 		node, _, err := t.only()
-		if err == nil && node != r.names["primary"].Name() {
+		if err == nil && node != c.names["primary"].Name() {
 			err = fmt.Errorf("the Service names %s", node)
 		}
 		return err
 	})
-	t.began = r.now()
+	t.began = c.now()
 	return err
 }

@@ -3,7 +3,7 @@ package live
 import (
 	"context"
 	"errors"
-	"fmt"
+	"path/filepath"
 	"slices"
 
 	"github.com/pgregent/regent/internal/sandbox"
@@ -23,10 +23,10 @@ type storeFaults interface {
 
 // storeFaults returns the implementation for this run's store.
 func (r *run) storeFaults() storeFaults {
-	if r.lab.key.store.OnKubernetes() {
+	if r.key.store.OnKubernetes() {
 		return apiServer{servers{r}}
 	}
-	if r.lab.Stores != nil {
+	if r.Stores != nil {
 		return servers{r}
 	}
 	return voters{r}
@@ -35,27 +35,19 @@ func (r *run) storeFaults() storeFaults {
 // servers implements storeFaults for etcd and Consul.
 type servers struct{ r *run }
 
-func (s servers) each(do func(*sandbox.StoreServer) error) error {
-	var errs []error
-	for _, m := range s.r.lab.Stores.Members {
-		errs = append(errs, do(m))
-	}
-	return errors.Join(errs...)
-}
-
-func (s servers) stop(context.Context) error { return s.each((*sandbox.StoreServer).Freeze) }
-func (s servers) run(context.Context) error  { return s.each((*sandbox.StoreServer).Thaw) }
+func (s servers) stop(context.Context) error { return s.r.eachServer((*sandbox.StoreServer).Freeze) }
+func (s servers) run(context.Context) error  { return s.r.eachServer((*sandbox.StoreServer).Thaw) }
 
 func (s servers) moveLeader(ctx context.Context) error {
-	_, _, err := s.r.lab.Stores.MoveLeader(ctx)
+	_, _, err := s.r.Stores.MoveLeader(ctx)
 	return err
 }
 
 // lose spares the server that the primary's agent contacts first, because with Consul each member uses only one server.
 func (s servers) lose(_ context.Context, share string) error {
-	all := s.r.lab.Stores.Members
+	all := s.r.Stores.Members
 	serverOf := func(name string) *sandbox.StoreServer {
-		return all[slices.Index(s.r.lab.Cluster.Nodes(), s.r.names[name])%len(all)]
+		return all[slices.Index(s.r.Cluster.Nodes(), s.r.names[name])%len(all)]
 	}
 	for _, name := range standbysFromTheLast(s.r.script.Members) {
 		server := serverOf(name)
@@ -95,7 +87,7 @@ func (s servers) restore(ctx context.Context) error {
 		}
 	}
 	s.r.lostServers = nil
-	return s.r.lab.Stores.Await(ctx)
+	return s.r.Stores.Await(ctx)
 }
 
 // voters implements storeFaults for the embedded store, whose voters are the agents.
@@ -105,10 +97,11 @@ type voters struct{ r *run }
 func (v voters) stop(ctx context.Context) error { return v.lose(ctx, "majority") }
 func (v voters) run(ctx context.Context) error  { return v.restore(ctx) }
 
-func (v voters) lose(ctx context.Context, share string) error {
+func (v voters) lose(_ context.Context, share string) error {
 	var err error
 	for _, name := range standbysFromTheLast(v.r.script.Members)[:shareOf(share, v.r.script.Members)] {
-		err = errors.Join(err, kill(ctx, v.r, []string{string(sandbox.Agent), name}))
+		v.r.names[name].PowerOff()
+		err = errors.Join(err, v.r.names[name].KillAgent())
 	}
 	return err
 }
@@ -116,7 +109,7 @@ func (v voters) lose(ctx context.Context, share string) error {
 func (v voters) restore(ctx context.Context) error {
 	var err error
 	for _, name := range memberNames(v.r.script.Members)[1:] {
-		err = errors.Join(err, startAgent(ctx, v.r, []string{name}))
+		err = errors.Join(err, powerOn(ctx, v.r.names[name]))
 	}
 	return err
 }
@@ -131,43 +124,56 @@ func (v voters) moveLeader(ctx context.Context) error {
 }
 
 // raftLeader returns the Raft leader, waiting for an election to end if necessary.
-func (r *run) raftLeader(ctx context.Context) (*sandbox.Node, error) {
-	for {
-		n, err := r.lab.Cluster.RaftLeader(ctx)
-		if err == nil {
-			return n, nil
-		}
-		if sandbox.Pause(ctx, pollEvery) != nil {
-			return nil, fmt.Errorf("find the leader of raft: %w", err)
-		}
-	}
+func (r *run) raftLeader(ctx context.Context) (n *sandbox.Node, err error) {
+	err = r.await(ctx, func(ctx context.Context) (err error) {
+		n, err = r.Cluster.RaftLeader(ctx)
+		return err
+	})
+	return n, err
 }
 
 // primaryLeadsRaft switches over until the primary also leads raft. It may take several tries, because the store moves its
 // leader away from the primary (S18).
-func primaryLeadsRaft(ctx context.Context, r *run, _ []string) error {
+func primaryLeadsRaft(c call) error {
 	for {
 		// Until a replica streams, only the primary has its latest WAL, and the others would wait for it after a crash.
-		primary, err := r.lab.Cluster.AwaitStreaming(ctx)
+		primary, err := c.Cluster.AwaitStreaming(c.ctx)
 		if err != nil {
 			return err
 		}
-		leader, err := r.raftLeader(ctx)
+		leader, err := c.raftLeader(c.ctx)
 		if err != nil {
 			return err
 		}
 		if leader != primary {
-			if _, err := primary.Switchover(ctx, primary.Name(), leader.Name()); err != nil {
+			if _, err := primary.Switchover(c.ctx, primary.Name(), leader.Name()); err != nil {
 				return err
 			}
 			continue
 		}
-		for name, n := range r.names {
+		for name, n := range c.names {
 			if n == primary {
-				r.names[name], r.names["primary"] = r.names["primary"], primary
+				c.names[name], c.names["primary"] = c.names["primary"], primary
 				break
 			}
 		}
 		return nil
+	}
+}
+
+func killStore(c call) error {
+	return c.eachServer(func(s *sandbox.StoreServer) error {
+		c.lostServers = append(c.lostServers, s)
+		return s.Kill()
+	})
+}
+
+// whileStoreIsDown returns a step that changes the files of a server. The change gets the directory for a copy of them.
+func whileStoreIsDown(change func(s *sandbox.StoreServer, copy string) error) func(call) error {
+	return func(c call) error {
+		c.lostServers = nil
+		return c.eachServer(func(s *sandbox.StoreServer) error {
+			return errors.Join(s.Kill(), change(s, filepath.Join(c.Cluster.Dir(), "store-copy")), s.Start(), s.Await(c.ctx))
+		})
 	}
 }

@@ -42,15 +42,15 @@ func (t Told) understates(writer time.Duration) bool {
 // compareOutage returns Regent's own figure for the writer's longest outage, and fails a row of the table if that is much shorter.
 // That counts as a missed deadline, because a busy host holds the writer up too.
 func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
-	if r.lab.key.program == sandbox.Patroni {
+	if r.key.program == sandbox.Patroni {
 		return nil
 	}
 	gap := e.Writes.LongestGap(e.From, e.To)
-	told, checked := &Told{}, r.script.ofTable && r.lab.Profile == nil
+	told, checked := &Told{}, r.script.ofTable && r.Profile == nil
 	var err error
 	for began := time.Now(); ; {
-		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.lab.Cluster, r.began, r.lab.load.Origin.Add(gap.From),
-			r.lab.load.Origin.Add(gap.To))
+		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.Cluster, r.began, r.load.Origin.Add(gap.From),
+			r.load.Origin.Add(gap.To))
 		if err != nil {
 			e.Broken = append(e.Broken, err.Error())
 			return nil

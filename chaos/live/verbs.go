@@ -1,12 +1,14 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -14,8 +16,6 @@ import (
 
 // Verb is one form of step. Together the verbs define the scripts' language.
 type Verb struct {
-	// Kinds lists the keywords that may precede the form.
-	Kinds []Kind
 	// Form is the step's words. Words in capitals are arguments (see Arguments).
 	Form string
 	// Doc describes the step for `regent-chaos scenarios`.
@@ -26,10 +26,63 @@ type Verb struct {
 	Ours bool
 
 	// Exactly one of these is set. holds returns nil if the condition is true, and otherwise describes the actual state.
-	do    func(ctx context.Context, r *run, args []string) error
-	holds func(ctx context.Context, r *run, args []string) error
-	bound func(args []string) (judge.Bound, error)
-	allow func(r *run)
+	do, holds func(call) error
+	bound     func(call) judge.Bound
+	allow     func(r *run)
+	// only restricts a condition to WaitFor or to Expect.
+	only Kind
+}
+
+// follows reports whether that keyword may precede the form.
+func (v Verb) follows(k Kind) bool {
+	switch k {
+	case Do:
+		return v.do != nil
+	case Allow:
+		return v.allow != nil
+	default:
+		return v.holds != nil && cmp.Or(v.only, k) == k || v.bound != nil && k == Expect
+	}
+}
+
+// call is one use of a verb, with its arguments resolved.
+type call struct {
+	*run
+	ctx context.Context
+	// args are all arguments as they were written. node and other are the first and the second NODE.
+	args        []string
+	node, other *sandbox.Node
+	// These are the last argument of each kind.
+	part  sandbox.Part
+	span  time.Duration
+	count int
+}
+
+// apply calls one of the step's functions. The parser has checked the arguments.
+func (r *run) apply(ctx context.Context, s Step, f func(call) error) (err error) {
+	c := call{run: r, ctx: ctx, args: s.args}
+	kinds := slices.DeleteFunc(strings.Fields(s.verb.Form), func(word string) bool { return argument(word) == nil })
+	for i, word := range s.args {
+		switch kinds[i] {
+		case "NODE":
+			if c.node == nil {
+				c.node, err = r.member(word)
+			} else {
+				c.other, err = r.member(word)
+			}
+		case "PART":
+			c.part = sandbox.Part(word)
+		case "SPAN":
+			span, _ := parseSpan(word)
+			c.span = span.Of(r.Cluster.TTL())
+		case "COUNT":
+			c.count, _ = strconv.Atoi(word)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return f(c)
 }
 
 // Need is what a verb needs of the cluster.
@@ -117,7 +170,6 @@ func isCount(w string) error {
 	return nil
 }
 
-// argument returns the argument that a word of a form names, or nil if the word is a literal.
 // arguments are looked up for each word of each verb, for each line of a script.
 var arguments = sync.OnceValue(func() map[string]*Argument {
 	byName := map[string]*Argument{}
@@ -127,6 +179,7 @@ var arguments = sync.OnceValue(func() map[string]*Argument {
 	return byName
 })
 
+// argument returns the argument that a word of a form names, or nil if the word is a literal.
 func argument(word string) *Argument { return arguments()[word] }
 
 // Verbs lists all verbs of the language.
@@ -140,7 +193,7 @@ func Verbs() []Verb {
 func match(k Kind, words []string) (*Verb, []string, error) {
 	best, most, why := "", 0, error(nil)
 	for _, v := range Verbs() {
-		if !slices.Contains(v.Kinds, k) {
+		if !v.follows(k) {
 			continue
 		}
 		args, fits, err := v.take(words)

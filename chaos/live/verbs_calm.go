@@ -43,19 +43,19 @@ const (
 // calmVerbs check that a disturbance had no consequence.
 func calmVerbs() []Verb {
 	return []Verb{
-		{Kinds: []Kind{Do}, Form: "hold sessions", do: holdSessions,
+		{Form: "hold sessions", do: holdSessions,
 			Doc: "Opens a session on each member, which no network fault affects. Begins to poll the primary's `synchronous_standby_names`."},
-		{Kinds: []Kind{Do}, Form: "end the sessions of NODE", Doc: "Terminates the sessions of all clients, with `pg_terminate_backend()`.",
+		{Form: "end the sessions of NODE", Doc: "Terminates the sessions of all clients, with `pg_terminate_backend()`.",
 			do: statement(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity
 				WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()`)},
-		{Kinds: []Kind{Expect}, Form: nothingHappened, holds: nothingHasHappened,
+		{only: Expect, Form: nothingHappened, holds: nothingHasHappened,
 			Doc: "Since `hold sessions`, every member has kept its postmaster, its role and that session, and no poll saw other " +
 				"`synchronous_standby_names`."},
-		{Kinds: []Kind{Allow}, Form: demanded, Ours: true, allow: func(r *run) { r.mayHappen = true },
+		{Form: demanded, Ours: true, allow: func(r *run) { r.mayHappen = true },
 			Doc: "A guarantee makes Regent act in this disturbance. `nothing has happened` only records what did, and the table gives the reason."},
-		{Kinds: []Kind{Allow}, Form: rightfulFailover, allow: func(r *run) { r.mayHappen = true },
+		{Form: rightfulFailover, allow: func(r *run) { r.mayHappen = true },
 			Doc: "The primary dies, so `nothing has happened` only records what did, also for Patroni."},
-		{Kinds: []Kind{Allow}, Form: otherStandbys, allow: func(r *run) { r.mayChangeStandbys = true },
+		{Form: otherStandbys, allow: func(r *run) { r.mayChangeStandbys = true },
 			Doc: "`nothing has happened` ignores `synchronous_standby_names`."},
 	}
 }
@@ -85,32 +85,32 @@ func (r *run) session(ctx context.Context, n *sandbox.Node) (*pgx.Conn, error) {
 	return conn, nil
 }
 
-func holdSessions(ctx context.Context, r *run, _ []string) (err error) {
+func holdSessions(c call) (err error) {
 	h := &held{sessions: map[*sandbox.Node]*pgx.Conn{}, postmasters: map[*sandbox.Node]int{}}
-	if h.primary, err = r.lab.Cluster.AwaitPrimary(ctx); err != nil {
+	if h.primary, err = c.Cluster.AwaitPrimary(c.ctx); err != nil {
 		return err
 	}
-	for _, n := range r.lab.Cluster.Nodes() {
-		if h.sessions[n], err = r.session(ctx, n); err != nil {
+	for _, n := range c.Cluster.Nodes() {
+		if h.sessions[n], err = c.session(c.ctx, n); err != nil {
 			return err
 		}
 		h.postmasters[n], _ = n.PostmasterPID()
 	}
-	poll, err := r.session(ctx, h.primary)
+	poll, err := c.session(c.ctx, h.primary)
 	if err != nil {
 		return err
 	}
 	const show = "SHOW synchronous_standby_names"
-	if err := poll.QueryRow(ctx, show).Scan(&h.standbys); err != nil {
+	if err := poll.QueryRow(c.ctx, show).Scan(&h.standbys); err != nil {
 		return err
 	}
-	if r.script.Synchronous() && h.standbys == "" {
+	if c.script.Synchronous() && h.standbys == "" {
 		return errors.New("synchronous_standby_names is empty")
 	}
-	r.held = h
-	r.work.Go(func() { // if this session ends, so does the primary's held one
+	c.held = h
+	c.work.Go(func() { // if this session ends, so does the primary's held one
 		var now string
-		for poll.QueryRow(r.over, show).Scan(&now) == nil && sandbox.Pause(r.over, standbysEvery) == nil {
+		for poll.QueryRow(c.over, show).Scan(&now) == nil && sandbox.Pause(c.over, standbysEvery) == nil {
 			if now != h.standbys {
 				h.changed.Store(&now)
 				return
@@ -120,22 +120,22 @@ func holdSessions(ctx context.Context, r *run, _ []string) (err error) {
 	return nil
 }
 
-func nothingHasHappened(_ context.Context, r *run, _ []string) error {
-	h := r.held
+func nothingHasHappened(c call) error {
+	h := c.held
 	if h == nil {
 		return errors.New("`do hold sessions` must come first")
 	}
-	ctx, cancel := context.WithTimeout(r.over, sessionTimeout)
+	ctx, cancel := context.WithTimeout(c.over, sessionTimeout)
 	defer cancel()
 	var details []string
-	r.happened = nil
+	c.happened = nil
 	note := func(what, format string, args ...any) {
 		details = append(details, fmt.Sprintf(format, args...))
-		if !slices.Contains(r.happened, what) {
-			r.happened = append(r.happened, what)
+		if !slices.Contains(c.happened, what) {
+			c.happened = append(c.happened, what)
 		}
 	}
-	for _, n := range r.lab.Cluster.Nodes() {
+	for _, n := range c.Cluster.Nodes() {
 		if pid, runs := n.PostmasterPID(); !runs || pid != h.postmasters[n] {
 			note(restarted, "the postmaster of %s has ended", n.Name())
 		}
@@ -146,15 +146,15 @@ func nothingHasHappened(_ context.Context, r *run, _ []string) error {
 			note(failedOver, "%s was promoted", n.Name())
 		}
 	}
-	for name, role := range r.lab.load.Watcher.Roles() { // also one whose session has ended
+	for name, role := range c.load.Watcher.Roles() { // also one whose session has ended
 		if role == history.Primary && name != h.primary.Name() {
 			note(failedOver, "%s is primary", name)
 		}
 	}
-	if now := h.changed.Load(); now != nil && !r.mayChangeStandbys {
+	if now := h.changed.Load(); now != nil && !c.mayChangeStandbys {
 		note(standbysChanged, "synchronous_standby_names went from '%s' to '%s'", h.standbys, *now)
 	}
-	if details != nil && !r.mayHappen {
+	if details != nil && !c.mayHappen {
 		return errors.New(strings.Join(details, ", "))
 	}
 	return nil

@@ -1,10 +1,8 @@
 package live
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -25,82 +23,33 @@ func figureVerbs() []Verb {
 	}
 	var out []Verb
 	for _, f := range judge.Figures() {
-		sides := []string{"at most"}
-		if f == judge.Outage || f == judge.Two {
-			sides = append(sides, "at least")
+		what, unit := string(f), "SPAN"
+		if f == judge.AsPrimary || f == judge.Noticed {
+			what += " of NODE"
 		}
-		for _, side := range sides {
-			v := Verb{Kinds: []Kind{Expect}, Form: figureForm(f) + " " + side + " SPAN", Doc: docs[f], Ours: f == judge.Noticed}
-			if f.Count() {
-				v.Form = figureForm(f) + " " + side + " COUNT"
+		if f.Count() {
+			unit = "COUNT"
+		}
+		for _, side := range []string{" at most ", " at least "} {
+			atLeast := side == " at least "
+			if atLeast && f != judge.Outage && f != judge.Two {
+				continue
 			}
-			v.bound = boundOf(f, side == "at least")
-			out = append(out, v)
+			out = append(out, Verb{Form: what + side + unit, Doc: docs[f], Ours: f == judge.Noticed, bound: func(c call) judge.Bound {
+				b := judge.Bound{Figure: f, AtLeast: atLeast, Value: cmp.Or(int64(c.count), int64(c.span))}
+				if c.node != nil {
+					b.Node = c.node.Name()
+				}
+				return b
+			}})
 		}
 	}
 	return append(out,
-		Verb{Kinds: []Kind{Allow}, Form: "lost rows", allow: func(r *run) { r.mayLose = true },
+		Verb{Form: "lost rows", allow: func(r *run) { r.mayLose = true },
 			Doc: "Asynchronous replication may lose acknowledged rows in this scenario. Has no effect in synchronous mode."},
-		Verb{Kinds: []Kind{Allow}, Form: "two primaries", allow: func(r *run) { r.mayBeTwo = true },
+		Verb{Form: "two primaries", allow: func(r *run) { r.mayBeTwo = true },
 			Doc: "Two primaries are expected in this scenario. The duration is still measured, and `expect` can limit it."},
 	)
-}
-
-func figureForm(f judge.Figure) string {
-	if f == judge.AsPrimary || f == judge.Noticed {
-		return string(f) + " of NODE"
-	}
-	return string(f)
-}
-
-// boundOf returns the parser of a limit. It leaves a duration unset, because that may depend on the ttl. resolve fills
-// it in.
-func boundOf(f judge.Figure, atLeast bool) func(args []string) (judge.Bound, error) {
-	return func(args []string) (judge.Bound, error) {
-		b := judge.Bound{Figure: f, AtLeast: atLeast}
-		if strings.HasSuffix(figureForm(f), "NODE") {
-			b.Node = args[0]
-		}
-		value := args[len(args)-1]
-		if f.Count() {
-			b.Value = int64(count(value))
-			return b, nil
-		}
-		_, err := parseSpan(value)
-		return b, err
-	}
-}
-
-// resolve returns a step's limit, with this run's member names and ttl.
-func (r *run) resolve(s Step) (judge.Bound, error) {
-	b, err := s.verb.bound(s.args)
-	if err != nil {
-		return b, err
-	}
-	if b.Node != "" {
-		n, err := r.node(b.Node)
-		if err != nil {
-			return b, err
-		}
-		b.Node = n.Name()
-	}
-	if !b.Figure.Count() {
-		span, err := parseSpan(s.args[len(s.args)-1])
-		if err != nil {
-			return b, err
-		}
-		b.Value = int64(span.Of(r.lab.Cluster.TTL()))
-	}
-	return b, nil
-}
-
-// count converts a COUNT argument, which the parser has already validated.
-func count(word string) int {
-	n, err := strconv.Atoi(word)
-	if err != nil {
-		panic(fmt.Sprintf("an unchecked number: %q", word))
-	}
-	return n
 }
 
 // needs returns the capabilities that the script's steps need.

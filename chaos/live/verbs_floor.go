@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/events"
@@ -18,55 +17,49 @@ import (
 
 // switchByHand does only what PostgreSQL needs for a switchover without loss, over sessions that it opens beforehand.
 // It is the benchmark's floor.
-func switchByHand(ctx context.Context, r *run, a []string) error {
-	from, to, err := r.two(a[0], a[1])
-	if err != nil {
-		return err
-	}
+func switchByHand(c call) error {
+	from, to := c.node, c.other
 	postmaster, runs := from.PostmasterPID()
 	if !runs {
 		return fmt.Errorf("PostgreSQL doesn't run on %s", from.Name())
 	}
-	conn, err := pgx.Connect(ctx, to.DSN())
+	conn, err := c.session(c.ctx, to)
 	if err != nil {
-		return fmt.Errorf("connect to %s: %w", to.Name(), err)
+		return err
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // all is done, or has failed
 	var startup int
-	if err := conn.QueryRow(ctx, `SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'`).Scan(&startup); err != nil {
+	if err := conn.QueryRow(c.ctx, `SELECT pid FROM pg_stat_activity WHERE backend_type = 'startup'`).Scan(&startup); err != nil {
 		return fmt.Errorf("find the startup process of %s: %w", to.Name(), err)
 	}
 	// Each checkpoint writes what the clients changed during the one before.
-	if err := query(ctx, from, `CHECKPOINT; CHECKPOINT; CHECKPOINT; CHECKPOINT`, nil); err != nil {
+	if err := query(c.ctx, from, `CHECKPOINT; CHECKPOINT; CHECKPOINT; CHECKPOINT`, nil); err != nil {
 		return err
 	}
 	if err := unix.Kill(postmaster, unix.SIGINT); err != nil {
 		return fmt.Errorf("stop %s: %w", from.Name(), err)
 	}
-	last, err := awaitShutdownCheckpoint(ctx, from)
+	last, err := awaitShutdownCheckpoint(c.ctx, from)
 	const promote = `SELECT CASE WHEN pg_last_wal_receive_lsn() > $1::text::pg_lsn THEN pg_promote(false) ELSE false END`
 	for asked := false; err == nil && !asked; {
-		if err = sandbox.Pause(ctx, time.Millisecond); err == nil {
-			err = conn.QueryRow(ctx, promote, last.String()).Scan(&asked)
+		if err = sandbox.Pause(c.ctx, time.Millisecond); err == nil {
+			err = conn.QueryRow(c.ctx, promote, last.String()).Scan(&asked)
 		}
 	}
 	// Unless it is woken, the startup process may sleep for wal_retrieve_retry_interval. It exits when recovery has ended.
 	for pause := 5 * time.Millisecond; err == nil && to.Serves(startup); pause = min(2*pause, 100*time.Millisecond) {
 		_ = unix.Kill(startup, unix.SIGHUP)
-		err = sandbox.Pause(ctx, pause)
+		err = sandbox.Pause(c.ctx, pause)
 	}
 	return err
 }
 
 // startByHand runs the command line in postmaster.opts, as pg_ctl restart does.
-func startByHand(ctx context.Context, r *run, a []string) error {
-	return r.at(a[0], func(n *sandbox.Node) error {
-		const start = `read -r line <"$0/postmaster.opts" && eval "setsid $line >>by-hand.log 2>&1 &"`
-		if said, err := n.Run(exec.CommandContext(ctx, "sh", "-c", start, n.DataDir())); err != nil {
-			return fmt.Errorf("start PostgreSQL on %s: %w: %s", n.Name(), err, said)
-		}
-		return nil
-	})
+func startByHand(c call) error {
+	const start = `read -r line <"$0/postmaster.opts" && eval "setsid $line >>by-hand.log 2>&1 &"`
+	if said, err := c.node.Run(exec.CommandContext(c.ctx, "sh", "-c", start, c.node.DataDir())); err != nil {
+		return fmt.Errorf("start PostgreSQL on %s: %w: %s", c.node.Name(), err, said)
+	}
+	return nil
 }
 
 // awaitShutdownCheckpoint returns where that checkpoint begins. The server may go on archiving long after it.

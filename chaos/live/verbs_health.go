@@ -1,7 +1,6 @@
 package live
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,16 +24,13 @@ const (
 
 // healthVerbs check what an operator is told.
 func healthVerbs() []Verb {
-	both := []Kind{WaitFor, Expect}
 	return []Verb{
-		{Kinds: both, Form: "health reports CODE", Ours: true,
+		{Form: "health reports CODE", Ours: true,
 			Doc: "On one agent, the assessment, the metrics, the web page, `list` and `why` all name the problem. Every agent's assessment is " +
 				"at least a warning.",
-			holds: func(_ context.Context, r *run, a []string) error { return r.reports(health.Code(a[0]), "") }},
-		{Kinds: both, Form: "health reports CODE on NODE", Ours: true, Doc: "The same, for a problem of that member.",
-			holds: func(_ context.Context, r *run, a []string) error {
-				return r.at(a[1], func(n *sandbox.Node) error { return r.reports(health.Code(a[0]), n.Name()) })
-			}},
+			holds: func(c call) error { return c.reports(health.Code(c.args[0]), "") }},
+		{Form: "health reports CODE on NODE", Ours: true, Doc: "The same, for a problem of that member.",
+			holds: func(c call) error { return c.reports(health.Code(c.args[0]), c.node.Name()) }},
 	}
 }
 
@@ -44,15 +40,15 @@ func (r *run) assessments(ctx context.Context) (map[*sandbox.Node]health.Assessm
 	var failed error
 	var mu sync.Mutex
 	var asking sync.WaitGroup
-	for name, n := range r.names {
+	for _, n := range r.names {
 		if _, runs := n.AgentPID(); !runs || r.isFrozen(n) {
 			continue
 		}
 		asking.Go(func() {
 			var a health.Assessment
-			_, body, err := r.get(ctx, name, "/assessment")
+			_, body, err := n.Get(ctx, "/assessment")
 			if err == nil {
-				err = json.Unmarshal([]byte(body), &a)
+				err = json.Unmarshal(body, &a)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -82,7 +78,7 @@ func (r *run) reports(code health.Code, member string) error {
 		if i := slices.IndexFunc(problems, func(p health.Problem) bool {
 			return p.Code == code && (member == "" || string(p.Member) == member)
 		}); i >= 0 {
-			return r.outputsName(ctx, name, problems[i])
+			return r.outputsName(ctx, r.names[name], problems[i])
 		}
 	}
 	return fmt.Errorf("nobody reports it: %s", strings.Join(said, " "))
@@ -94,24 +90,18 @@ func told(n *sandbox.Node, a health.Assessment) string {
 
 // outputsName checks that one member's metrics, web page, list and why all name the problem. Two members may word a
 // problem differently.
-func (r *run) outputsName(ctx context.Context, name string, p health.Problem) error {
+func (r *run) outputsName(ctx context.Context, n *sandbox.Node, p health.Problem) error {
 	served := func(path string) func() string {
 		return func() string {
-			_, body, err := r.get(ctx, name, path)
-			return fmt.Sprint(body, err)
+			_, body, err := n.Get(ctx, path)
+			return fmt.Sprint(string(body), err)
 		}
 	}
 	printed := func(args ...string) func() string {
 		return func() string {
-			n := r.names[name]
-			var out bytes.Buffer
-			cmd := r.lab.command(ctx, n, args...)
-			cmd.Stdout, cmd.Stderr = &out, &out
-			err := n.Machine().Start(cmd) // in a partition, what can be seen depends on the host
-			if err == nil {
-				err = cmd.Wait() // with the store down, list prints what it can and fails
-			}
-			return fmt.Sprint(r.lab.Cluster.Printed(out.Bytes()), " ", err)
+			// In a partition, what can be seen depends on the host. With the store down, list prints what it can and fails.
+			out, err := r.runRegent(ctx, n, n.Machine().Start, args...)
+			return fmt.Sprint(out, " ", err)
 		}
 	}
 	code := "[" + string(p.Code) + "]"
@@ -119,27 +109,23 @@ func (r *run) outputsName(ctx context.Context, name string, p health.Problem) er
 	if footer, has := footers[p.Code]; has {
 		inList = footer
 	}
-	outputs := []struct {
+	type output struct {
 		name, want string
 		read       func() string
-	}{
+	}
+	outputs := []output{
 		{"the metrics", fmt.Sprintf("code=%q", p.Code), served("/metrics")},
 		{"the page", fmt.Sprintf("data-code=%q", p.Code), served("/ui")},
 		{"list", inList, printed("list", scope)},
 		{"why", code, printed("why")},
 	}
-	errs := make([]error, len(outputs))
-	var reading sync.WaitGroup
-	for i, s := range outputs {
-		reading.Go(func() {
-			if text := s.read(); !strings.Contains(text, s.want) || strings.Contains(text, "all is well") ||
-				strings.Contains(text, "Do:   Nothing.") {
-				errs[i] = fmt.Errorf("%s of %s: it lacks %s, or reassures: %.1500s", s.name, name, s.want, text)
-			}
-		})
-	}
-	reading.Wait()
-	return errors.Join(errs...)
+	return together(outputs, func(o output) error {
+		text := o.read()
+		if !strings.Contains(text, o.want) || strings.Contains(text, "all is well") || strings.Contains(text, "Do:   Nothing.") {
+			return fmt.Errorf("%s of %s: it lacks %s, or reassures: %.1500s", o.name, n.Name(), o.want, text)
+		}
+		return nil
+	})
 }
 
 // footers holds the text that list prints for some problems instead of their code.
@@ -147,18 +133,18 @@ var footers = map[health.Code]string{health.FencingOff: "Fencing off"}
 
 // checkNoFalseProblems checks that a recovered cluster reports no problem that it does not have.
 func (r *run) checkNoFalseProblems(ctx context.Context) {
-	if r.lab.key.program == sandbox.Patroni {
+	if r.key.program == sandbox.Patroni {
 		return
 	}
 	var genuine []health.Code
 	if r.script.Fencing == "off" {
 		genuine = append(genuine, health.FencingOff)
 	}
-	if r.lab.Profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
+	if r.Profile != nil { // the profile's own checks compare these alarms with the archive and the subscriber
 		genuine = append(genuine, health.ArchiveGap, health.SlotLostChanges)
 	}
-	began, limit := time.Now(), problemsClearWithin+r.lab.slack()
-	ctx, cancel := context.WithTimeout(ctx, limit+r.lab.o.grace)
+	began, limit := time.Now(), problemsClearWithin+r.slack()
+	ctx, cancel := context.WithTimeout(ctx, limit+r.o.grace)
 	defer cancel()
 	var last error
 	err := r.await(ctx, func(ctx context.Context) error {
@@ -175,7 +161,7 @@ func (r *run) checkNoFalseProblems(ctx context.Context) {
 		return err
 	})
 	if err != nil {
-		r.broken = append(r.broken, fmt.Sprintf("%s after it was whole again: %v", limit+r.lab.o.grace, errors.Join(last, err)))
+		r.broken = append(r.broken, fmt.Sprintf("%s after it was whole again: %v", limit+r.o.grace, errors.Join(last, err)))
 	} else {
 		r.noteIfLate("healthy after it was whole again", began, limit)
 	}

@@ -2,26 +2,22 @@ package live
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // trapVerbs returns the steps that kill a process in the middle of an operation, which ordinary steps are too slow for.
 func trapVerbs() []Verb {
-	on := []Kind{Do}
 	return []Verb{
-		{Kinds: on, Form: "set a trap when NODE logs TEXT kill PART of NODE", Ours: true, do: trapOnLog,
+		{Form: "set a trap when NODE logs TEXT kill PART of NODE", Ours: true, do: trapOnLog,
 			Doc: "Polls that agent's log every millisecond, and kills as soon as the text appears."},
-		{Kinds: on, Form: "set a trap when NODE runs PART kill PART of NODE", do: trapOnProcess,
+		{Form: "set a trap when NODE runs PART kill PART of NODE", do: trapOnProcess,
 			Doc: "The same, as soon as such a process exists on that node."},
-		{Kinds: []Kind{WaitFor, Expect}, Form: "a trap has sprung", Doc: "One of the traps has fired, and its kill succeeded.",
-			holds: func(_ context.Context, r *run, _ []string) error { return r.trapState() }},
+		{Form: "a trap has sprung", Doc: "One of the traps has fired, and its kill succeeded.",
+			holds: func(c call) error { return c.trapState() }},
 	}
 }
 
@@ -54,35 +50,23 @@ func (r *run) trapState() error {
 	return errors.Join(errs...)
 }
 
-// setTrap polls now until it returns true or the script ends, and calls fire in the first case.
-func (r *run) setTrap(what string, now func() (bool, error), fire func() error) {
-	t := &trap{what: what, done: make(chan struct{})}
-	r.traps = append(r.traps, t)
-	r.work.Go(func() {
+// setTrap polls now until it returns true or the script ends, and kills the part of the second member in the first case.
+func (c call) setTrap(what string, now func() bool) {
+	t := &trap{what: what, done: make(chan struct{}), err: errNotSprung}
+	c.traps = append(c.traps, t)
+	c.work.Go(func() {
 		defer close(t.done)
-		for {
-			switch come, err := now(); {
-			case err != nil:
-				t.err = err
-				return
-			case come:
-				t.err = fire()
-				return
-			}
-			if sandbox.Pause(r.over, trapEvery) != nil {
-				t.err = errNotSprung
+		for !now() {
+			if sandbox.Pause(c.over, trapEvery) != nil {
 				return
 			}
 		}
+		t.err = killPart(c.other, c.part)
 	})
 }
 
-func trapOnLog(_ context.Context, r *run, a []string) error {
-	watched, hit, err := r.two(a[0], a[3])
-	if err != nil {
-		return err
-	}
-	file, err := os.Open(watched.LogFile())
+func trapOnLog(c call) error {
+	file, err := os.Open(c.node.LogFile())
 	if err != nil {
 		return err
 	}
@@ -90,45 +74,20 @@ func trapOnLog(_ context.Context, r *run, a []string) error {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	r.undo = append(r.undo, file.Close)
+	c.undo = append(c.undo, file.Close)
 	var seen []byte
 	buf := make([]byte, 64<<10)
-	r.setTrap(fmt.Sprintf("%s logs %q", a[0], a[1]), func() (bool, error) {
+	c.setTrap(fmt.Sprintf("%s logs %q", c.args[0], c.args[1]), func() bool {
 		n, _ := file.ReadAt(buf, at) // EOF is expected
 		at += int64(n)
 		seen = append(seen, buf[:n]...)
-		return bytes.Contains(seen, []byte(a[1])), nil
-	}, killer(hit, sandbox.Part(a[2])))
+		return bytes.Contains(seen, []byte(c.args[1]))
+	})
 	return nil
 }
 
-func trapOnProcess(_ context.Context, r *run, a []string) error {
-	watched, hit, err := r.two(a[0], a[3])
-	if err != nil {
-		return err
-	}
-	r.setTrap(fmt.Sprintf("%s runs %s", a[0], a[1]),
-		func() (bool, error) { return len(watched.Find(sandbox.Part(a[1]))) > 0, nil }, killer(hit, sandbox.Part(a[2])))
+func trapOnProcess(c call) error {
+	c.setTrap(fmt.Sprintf("%s runs %s", c.args[0], c.args[1]),
+		func() bool { return len(c.node.Find(sandbox.Part(c.args[1]))) > 0 })
 	return nil
-}
-
-func killer(n *sandbox.Node, part sandbox.Part) func() error {
-	return func() error {
-		switch part {
-		case sandbox.Agent: // its supervisor starts it again, as after any crash
-			return n.KillAgent()
-		case sandbox.Whole:
-			return n.KillNode()
-		default:
-			return n.Signal(part, unix.SIGKILL)
-		}
-	}
-}
-
-// two resolves two names.
-func (r *run) two(first, second string) (a, b *sandbox.Node, err error) {
-	if a, err = r.node(first); err == nil {
-		b, err = r.node(second)
-	}
-	return a, b, err
 }

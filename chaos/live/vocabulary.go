@@ -3,7 +3,6 @@ package live
 import (
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/pgregent/regent/chaos"
 )
@@ -21,7 +20,7 @@ func Vocabulary(w io.Writer) {
 	} {
 		chaos.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
 		for _, v := range Verbs() {
-			if !slices.Contains(v.Kinds, part.kind) || v.bound != nil {
+			if !v.follows(part.kind) || v.bound != nil {
 				continue
 			}
 			doc := v.Doc
