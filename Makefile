@@ -32,10 +32,9 @@ ifeq ($(wildcard go.mod),)
 $(error run this as `make -C FOLDER-OF-THE-MAKEFILE TARGET`)
 endif
 
-# regent-chaos with the servers that it may need. Their binaries are in $$etcd3 and $$consul.
-CHAOS = scripts/setup.sh servers; etcd3=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); bin/regent-chaos
-SERVERS = --server etcd3="$$etcd3" --server consul="$$consul"
-SERVER = $(if $(filter raft,$(STORE)),,--server "$$$(if $(filter consul,$(STORE)),consul,etcd3)")
+# regent-chaos with the servers that it may need, first in PATH.
+CHAOS = scripts/setup.sh servers; etcd=$$(scripts/etcd-server.sh); consul=$$(scripts/consul-server.sh); \
+	export PATH="$${etcd%/*}:$${consul%/*}:$$PATH"; bin/regent-chaos
 
 .PHONY: help demo build packages release setup check test test-all qualify lint generate mutants picture
 .PHONY: chaos figures bench compare compare-takeover versions clean FORCE
@@ -98,19 +97,19 @@ picture: ## the web page of a real cluster just after a failover, into docs/web-
 	@sed -n 's/^picture //p' bin/picture.log | base64 -d > docs/web-page.png
 
 chaos: build ## the failure table, on real clusters and all stores, into docs/reference/failures.md
-	@$(CHAOS) live $(SERVERS) --report 'docs/reference/failures.md#table' --json bin/failures-table.json $(ARGS)
+	@$(CHAOS) live --report 'docs/reference/failures.md#table' --json bin/failures-table.json $(ARGS)
 
 # The commands of chaos-%. Results go into bin/, except those of the disturbances, which need root and are on a page of the manual.
-failures = $(CHAOS) live $(SERVERS) --report 'bin/failures-$*.md\#$*' --json bin/failures-$*.json
-disturb = bin/regent-chaos disturb --agent regent,patroni $(SERVERS) --json bin/disturbances.json
+failures = $(CHAOS) live --report 'bin/failures-$*.md\#$*' --json bin/failures-$*.json
+disturb = bin/regent-chaos disturb --agent regent,patroni --json bin/disturbances.json
 chaos.modes = $(failures) --modes --store etcd3 $(ARGS)
 chaos.production = $(failures) --profile production-short --store etcd3 $(ARGS)
 chaos.sites = $(failures) --sites --store raft --store etcd3 $(ARGS)
 chaos.slow = $(failures) --slow $(ARGS)
 chaos.patroni = $(failures) --beside "$$(command -v patroni)" $(ARGS)
 chaos.soak = $(CHAOS) soak --minutes $(MINUTES) --report bin/soak.md $(ARGS)
-chaos.storm = $(CHAOS) storm --store '$(STORE)' --minutes $(MINUTES) $(SERVERS) $(ARGS)
-chaos.walk = $(CHAOS) walk --store '$(STORE)' --for $(MINUTES)m $(SERVER) $(ARGS)
+chaos.storm = $(CHAOS) storm --store '$(STORE)' --minutes $(MINUTES) $(ARGS)
+chaos.walk = $(CHAOS) walk --store '$(STORE)' --minutes $(MINUTES) $(ARGS)
 chaos.disturbances = $(CHAOS) --version; code=0; rm -f bin/disturbances.json; \
 	$(disturb) --links --report 'docs/reference/disturbances.md\#links' $(ARGS) || code=1; \
 	$(disturb) --volumes || code=1; \
@@ -122,7 +121,7 @@ chaos-%: build ## more faults: disturbances, modes, production, sites, slow, pat
 # --again builds nothing: the pages that the run has written would give the binaries another version.
 figures: $(if $(findstring --again,$(ARGS)),,build) ## the tables of docs/reference/performance.md and the README
 	@scripts/setup.sh servers
-	@exec bin/regent-chaos figures --server "$$(scripts/etcd-server.sh)" --write . --runs 3 --long-runs 1 --hurry-after 43m $(ARGS)
+	@etcd=$$(scripts/etcd-server.sh); PATH="$${etcd%/*}:$$PATH" exec bin/regent-chaos figures --write . --runs 3 --long-runs 1 --hurry-after 43m $(ARGS)
 
 bench: setup build ## the outage of every kind of failover on the embedded store, and what an idle agent uses, into bin/bench.md
 	@exec bin/regent-chaos bench --report bin/bench.md $(ARGS)
@@ -144,10 +143,10 @@ bench-%: setup ## one more measurement: archive, backup, chart, import, lost-row
 	@$(or $(bench.$*),$(error there is no $@: see `make help`)) $(ARGS)
 
 compare: build ## the same faults done to Patroni and to Regent (STORE=etcd3, consul, kubernetes), into bin/compare-STORE.md
-	@$(CHAOS) compare --store '$(STORE)' $(SERVER) --report 'bin/compare-$(STORE).md' $(ARGS)
+	@$(CHAOS) compare --store '$(STORE)' --report 'bin/compare-$(STORE).md' $(ARGS)
 
 compare-takeover: build ## a dead, a frozen and a cut-off primary in synchronous mode at ttl 30, into bin/compare-takeover.md
-	@$(CHAOS) compare --store '$(STORE)' $(SERVER) --takeover --report bin/compare-takeover.md $(ARGS)
+	@$(CHAOS) compare --store '$(STORE)' --takeover --report bin/compare-takeover.md $(ARGS)
 
 versions: setup build ## an operator's story on every PostgreSQL from 12 on, into docs/reference/versions.md (ARGS="12 17": these, printed)
 	@scripts/versions.sh $(ARGS)

@@ -2,6 +2,7 @@ package arena
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -42,24 +43,21 @@ func LoggedTakeovers(origin time.Time, ttl time.Duration, n *sandbox.Node, since
 	return out
 }
 
-// ReplayJournals stops all agents and recomputes every decision in their journals. It returns one sentence for each member.
-func ReplayJournals(ctx context.Context, c *sandbox.Cluster) ([]string, error) {
+// ReplayJournals stops all agents and recomputes every decision in their journals.
+func ReplayJournals(ctx context.Context, c *sandbox.Cluster) error {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
 	if err := c.StopAll(ctx); err != nil {
-		return nil, err
+		return err
 	}
-	var out []string
 	for _, n := range c.Nodes() {
 		report, err := replay.Check(n.JournalDir(), replay.AnyProgram)
+		if err == nil && report.Compared == 0 {
+			err = errors.New("it holds no decision to compare")
+		}
 		if err != nil {
-			return out, fmt.Errorf("replay the journal of %s: %w", n.Name(), err)
+			return fmt.Errorf("replay the journal of %s: %w", n.Name(), err)
 		}
-		if report.Compared == 0 {
-			return out, fmt.Errorf("replay the journal of %s: it holds no decision to compare", n.Name())
-		}
-		out = append(out, fmt.Sprintf("%s: %d decisions recomputed and equal, %d epochs, %d gaps, %d not comparable",
-			n.Name(), report.Compared, report.Epochs, report.Gaps, report.Uncounted))
 	}
-	return out, nil
+	return nil
 }

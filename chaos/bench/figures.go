@@ -29,8 +29,6 @@ type Cell struct {
 	Database string  `json:"database"`
 	Subject  string  `json:"subject"`
 	Trials   []Trial `json:"trials"`
-	// Again is set if the cell is from other binaries than the rest. Such results are not published.
-	Again *chaos.Machine `json:"measured_again,omitempty"`
 }
 
 // Trial is one measurement.
@@ -172,14 +170,15 @@ func (o Options) steps(e event, subject string) string {
 	return strings.ReplaceAll(e.steps, writes, writes+"; wait for the application writes within 30s")
 }
 
-// Replace takes over the cells of a later run. It marks them if that run had other binaries.
-func (r *Results) Replace(later Results) {
+// Replace takes over the cells of a later run. It refuses those of other binaries.
+func (r *Results) Replace(later Results) error {
+	if err := r.SameBuild(later); err != nil {
+		return err
+	}
 	for _, c := range later.Cells {
-		if r.SameBuild(later) != nil {
-			c.Again = &later.Machine
-		}
 		r.Cells = append(slices.DeleteFunc(r.Cells, func(old Cell) bool { return old.name() == c.name() }), c)
 	}
+	return nil
 }
 
 // SameBuild returns an error unless both runs have the same agents, PostgreSQL and processors.
@@ -189,16 +188,6 @@ func (r Results) SameBuild(later Results) error {
 	}
 	if r.Build == "" || describe(r) != describe(later) {
 		return fmt.Errorf("the kept results are of %s, and this is %s: use the same binaries, or measure all cells", describe(r), describe(later))
-	}
-	return nil
-}
-
-// OneBuild returns an error if a cell is from other binaries than the rest.
-func (r Results) OneBuild() error {
-	for _, c := range r.Cells {
-		if c.Again != nil {
-			return fmt.Errorf("the results mix builds: %s is of Regent %s; measure all cells again", c.name(), c.Again.Regent)
-		}
 	}
 	return nil
 }

@@ -107,7 +107,7 @@ func (r Results) routerGoals() (goals []goal) {
 			later = append(later, t.Clients[ways.Router].Outage-t.Outage)
 		}
 		errors, _ := c.worst(ways.Router)
-		by := Median(later)
+		by := live.Median(later)
 		goals = append(goals, goal{e.title + ", through the router", "the server's outage + 0.2 s, and one error",
 			fmt.Sprintf("%+.2f s, errors: %d", by.Seconds(), errors), by <= 200*time.Millisecond && errors <= 1, []Cell{c}})
 	}
@@ -131,7 +131,7 @@ func (c Cell) value(name string) float64 {
 			all = append(all, t.Values[name])
 		}
 	}
-	return Median(all)
+	return live.Median(all)
 }
 
 func (r Results) costGoals() []goal {

@@ -85,7 +85,7 @@ func (b Breakdown) String() string {
 		if all == nil {
 			return ""
 		}
-		parts = append(parts, fmt.Sprintf("%s %d ms", step.name, Median(all).Milliseconds()))
+		parts = append(parts, fmt.Sprintf("%s %d ms", step.name, live.Median(all).Milliseconds()))
 	}
 	return "where the time goes: " + strings.Join(parts, ", ")
 }

@@ -45,7 +45,7 @@ func (o rig) with(ctx context.Context, set sandbox.Options, body func(*cluster) 
 		}
 	}
 	c.Arena, err = arena.New(ctx, arena.Options{
-		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Server: o.Programs[sandbox.Etcd3Store],
+		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Server: filepath.Join(o.Bin, "etcd"),
 		Application: true,
 	})
 	if err == nil {

@@ -101,7 +101,7 @@ func (s Survey) cluster(f fault, agent sandbox.Program) *Cluster {
 	on := &Cluster{Options: s.Options, Store: s.Store, Program: agent}
 	on.CleanPages = !f.dirty
 	if f.slow {
-		on.TTL, on.LoopWait, on.RetryTimeout = live.Slow.Timings(s.Store)
+		on.Pace = live.Slow
 	}
 	if s.Takeover {
 		on.RemoteWriter = perHost
@@ -136,9 +136,10 @@ func (on *Cluster) idle(ctx context.Context, s *live.Session) (map[string]float6
 		return nil, err
 	}
 	const calmLoops, loops = 4, 6
+	_, loopWait, _ := on.Pace.Timings(on.Store)
 	values := map[string]float64{}
 	for _, sample := range []struct{ after, weight float64 }{{calmLoops, -1}, {loops, 1}} {
-		if err := sandbox.Pause(ctx, time.Duration(sample.after)*on.LoopWait); err != nil {
+		if err := sandbox.Pause(ctx, time.Duration(sample.after)*loopWait); err != nil {
 			return nil, err
 		}
 		counts, err := s.Stores().Kubernetes.Requests(ctx)

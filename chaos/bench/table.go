@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
+	"github.com/pgregent/regent/chaos/live"
 )
 
 func (c Cell) name() string { return c.Subject + "/" + c.Database + "/" + c.Event }
@@ -40,7 +41,7 @@ func (c Cell) outages(w ways.Way) (all []time.Duration) {
 	return all
 }
 
-func (c Cell) median(w ways.Way) time.Duration { return Median(c.outages(w)) }
+func (c Cell) median(w ways.Way) time.Duration { return live.Median(c.outages(w)) }
 
 // worst returns the most errors and ended sessions that a client had in one trial.
 func (c Cell) worst(w ways.Way) (errors, ended int) {

@@ -72,12 +72,9 @@ func TestACellOfALaterRunReplacesOnlyItsOwnAndNeedsTheSameBuild(t *testing.T) {
 	for i, later := range []Results{{Build: "a"}, {Build: "b"}, {Build: "a", Patroni: "Patroni 5"}} {
 		r := Results{Build: "a", Cells: []Cell{cell(stop, 1), cell(switchover, 2)}}
 		later.Cells = []Cell{cell(stop, 3)}
-		r.Replace(later)
-		if r.cell(regent, empty, stop).median(server) != 3 || r.cell(regent, empty, switchover).median(server) != 2 {
-			t.Errorf("%+v", r.Cells)
-		}
-		if err := r.OneBuild(); (err == nil) != (i == 0) {
-			t.Errorf("after %+v: %v", later, err)
+		err, want := r.Replace(later), []time.Duration{3, 1, 1}[i]
+		if (err == nil) != (i == 0) || r.cell(regent, empty, stop).median(server) != want || len(r.Cells) != 2 {
+			t.Errorf("after %+v: %+v, %v", later, r.Cells, err)
 		}
 	}
 }
@@ -132,9 +129,7 @@ func TestThePagesShowTheKeptResults(t *testing.T) {
 	if err := json.Unmarshal(read("docs/reference/performance.json"), &r); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.OneBuild(); err != nil {
-		t.Error(err)
-	}
+
 	for _, s := range r.Sections() {
 		if !strings.Contains(string(read(s.Page)), string(s.Text)) {
 			t.Errorf("%s lacks this table; run `make figures ARGS=--render`:\n%s", s.Page, s.Text)

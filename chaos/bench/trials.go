@@ -81,14 +81,6 @@ func (t measurement) onlyStaleReads() bool {
 	return t.Program == sandbox.Patroni && t.Two > 0 && len(t.Why) > 0 && !slices.ContainsFunc(t.Why, other)
 }
 
-// Median is the upper middle value, or zero if there is none.
-func Median[T cmp.Ordered](values []T) (median T) {
-	if len(values) > 0 {
-		median = slices.Sorted(slices.Values(values))[len(values)/2]
-	}
-	return median
-}
-
 // mostFailures is after how many failed trials a case is given up.
 const mostFailures = 2
 

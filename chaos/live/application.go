@@ -55,7 +55,7 @@ func (r *run) connectApplication(ctx context.Context) error {
 		return nil
 	}
 	r.clients = r.app.Connect(ctx)
-	return r.await(ctx, func(context.Context) error { return r.clients.WroteSince(time.Time{}) })
+	return await(ctx, func(context.Context) error { return r.clients.WroteSince(time.Time{}) })
 }
 
 // disconnectApplication ends its clients, and returns what they have seen.

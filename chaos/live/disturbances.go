@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -24,22 +25,9 @@ func (s *Script) playableBy(p sandbox.Program, k sandbox.StoreKind) bool {
 	return s.appliesTo(k) && (p != sandbox.Patroni || !ours)
 }
 
-// byEachAgent repeats the pairs for each of the chosen programs that can play them.
-func (o Options) byEachAgent(pairs []pair) (out []pair) {
-	for _, program := range o.Agents {
-		for _, p := range pairs {
-			p.key.program = program
-			if p.script.playableBy(program, p.key.store) {
-				out = append(out, p)
-			}
-		}
-	}
-	return out
-}
-
 // With returns the report with those results of an earlier one that it has no new result for.
 func (r Report) With(earlier Report) Report {
-	r.Results = slices.Clone(r.Results)
+	r.Results, r.Patroni = slices.Clone(r.Results), cmp.Or(r.Patroni, earlier.Patroni)
 	for _, x := range earlier.Results {
 		if _, played := r.find(x.Script, x.Program, x.Store); !played {
 			r.Results = append(r.Results, x)
@@ -56,21 +44,15 @@ func (r Report) find(script string, p sandbox.Program, k sandbox.StoreKind) (Res
 	return r.Results[i], true
 }
 
-// Disturbances writes the Markdown table of the disturbances. Regent and Patroni are compared on each script's first
-// store.
-func (r Report) Disturbances(w io.Writer, patroni string) error {
-	return r.calmTable(w, patroni, false)
-}
-
-// BrokenLinks is Disturbances for the scripts that break a link. Its cells also have the longest pause of commits.
-func (r Report) BrokenLinks(w io.Writer, patroni string) error { return r.calmTable(w, patroni, true) }
-
-func (r Report) calmTable(w io.Writer, patroni string, links bool) error {
+// Disturbances writes the Markdown table of the disturbances, in which Regent and Patroni are compared on each script's first store.
+// With links it has those that break a link, and its cells also have the longest pause of commits.
+func (r Report) Disturbances(w io.Writer, links bool) error {
 	scripts, err := Disturbances()
 	if err != nil {
 		return err
 	}
-	chaos.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine, patroni)
+	chaos.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine,
+		cmp.Or(r.Patroni, "Patroni"))
 	for _, s := range scripts {
 		if s.BreaksALink() != links {
 			continue

@@ -120,7 +120,7 @@ func TestTheTableOfDisturbances(t *testing.T) {
 	}}
 	now := Report{Results: []Result{result("blackout-4s", sandbox.Regent, Kept), result("keeper-stalled", sandbox.Regent, Broken)}}
 	var table strings.Builder
-	if err := now.With(earlier).Disturbances(&table, "Patroni"); err != nil {
+	if err := now.With(earlier).Disturbances(&table, false); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
@@ -138,7 +138,7 @@ func TestTheTableOfBrokenLinksHasThePauseOfCommits(t *testing.T) {
 		{Script: "link-2-async-witness", Program: sandbox.Regent, Store: sandbox.RaftStore, Outcome: Kept, Outage: time.Second},
 	}}
 	var table strings.Builder
-	err := r.BrokenLinks(&table, "Patroni")
+	err := r.Disturbances(&table, true)
 	got, want := table.String(), "| does not apply | does not apply | nothing; 1.0 s |\n"
 	if err != nil || !strings.Contains(got, want) || strings.Contains(got, "blackout") {
 		t.Errorf("%v\n%s", err, got)

@@ -4,8 +4,8 @@
 //	                                    ▼
 //	lab: cluster + store + load ──▶ row: settle ─▶ steps ─▶ recovered ─▶ journals ─▶ judge ─▶ Result
 //
-// Run plays rows on stores and returns a Report. Storm plays random scripts of overlapping faults. A Session plays the
-// scripts that its caller supplies, as packages soak and bench do.
+// Run plays the scripts of the suite. Storm, Soak and Walk generate theirs: random overlapping faults, one random fault at a time, and
+// sequences of an operator's steps. All four return a Report. A Session plays the scripts of its caller, as package bench does.
 //
 // Verbs defines the scripts' language, and docs/dev/scenarios.md introduces it. A cluster is called whole when
 // all members stream and writes are acknowledged.

@@ -136,7 +136,8 @@ func (d disks) list() []sandbox.Disk {
 }
 
 // disks returns the small disks that the script needs.
-func (s *Script) disks() (d disks) {
+func (s *Script) disks() disks {
+	d := s.leastDisks
 	for _, st := range s.Steps {
 		switch {
 		case st.verb.Needs != SmallDisks:

@@ -29,17 +29,6 @@ func (s *Script) appliesTo(k sandbox.StoreKind) bool {
 	return k.OnKubernetes() && slices.Contains(s.Stores, sandbox.Etcd3Store) && key.servers == 1 && !key.names
 }
 
-// storesOf returns the script's stores, and the chosen ones that it applies to without naming them.
-func (o Options) storesOf(s *Script) []sandbox.StoreKind {
-	stores := slices.Clone(s.Stores)
-	for _, k := range o.Stores {
-		if !slices.Contains(stores, k) && s.appliesTo(k) {
-			stores = append(stores, k)
-		}
-	}
-	return stores
-}
-
 // allStores lists the default stores, and then those that must be named.
 func allStores() []sandbox.StoreKind {
 	return slices.Concat(sandbox.StoreKinds(), sandbox.KubernetesKinds())

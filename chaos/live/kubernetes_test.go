@@ -58,7 +58,7 @@ func kubernetesOptions(t *testing.T, k sandbox.StoreKind) Options {
 	testset.OnlyAll(t)
 	kubetest.Programs(t)
 	o := testOptions(t)
-	o.Stores, o.Programs[k] = []sandbox.StoreKind{k}, o.Programs[sandbox.Etcd3Store]
+	o.Stores = []sandbox.StoreKind{k}
 	return o
 }
 

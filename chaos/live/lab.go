@@ -34,6 +34,8 @@ type labKey struct {
 	calm, sync bool
 	// longLease is for early takeovers in failsafe mode. That mode refuses the shortest leases.
 	longLease bool
+	// quiet is for walks. The watcher only reads, and the writer writes only when a step asks for it.
+	quiet bool
 }
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.
@@ -114,7 +116,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		}
 	}
 	l.Arena, err = arena.New(ctx, arena.Options{
-		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Server: o.Programs[key.store], Servers: key.servers,
+		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Server: filepath.Join(o.Bin, key.store.Program()), Servers: key.servers,
 		Disks: key.disks.list(), Volumes: key.volumes, Profile: o.Profile, Names: key.names,
 		Application: l.app != nil, Segment: slices.Contains(o.Ways, ways.VirtualIP),
 	})
@@ -126,7 +128,8 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 		return l, err
 	}
 	l.load = arena.NewLoad(l.Cluster, writer)
-	if !o.OneWriter {
+	l.load.Watcher.ReadOnly = key.quiet
+	if !o.OneWriter && !key.quiet {
 		l.addLocalWriters()
 	}
 	if err := l.Cluster.PowerOn(); err != nil {
@@ -134,8 +137,15 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	}
 	running, stop := context.WithCancel(context.WithoutCancel(ctx))
 	l.stop = stop
-	l.clients.Go(func() { l.loaded = l.load.Run(running, l.runLocalWriters) })
-	if l.app != nil {
+	if key.quiet {
+		l.clients.Go(func() { l.loaded = l.load.Watcher.Run(running) })
+		starting, cancel := context.WithTimeout(ctx, settleWithin)
+		defer cancel()
+		err = await(starting, func(ctx context.Context) error { return l.load.Writer.Write(ctx, l.Cluster.DSN()) }) // creates the table
+	} else {
+		l.clients.Go(func() { l.loaded = l.load.Run(running, l.runLocalWriters) })
+	}
+	if l.app != nil && err == nil {
 		starting, cancel := context.WithTimeout(ctx, settleWithin)
 		defer cancel()
 		err = l.app.Start(starting, l.Site)
@@ -160,10 +170,15 @@ func (l *lab) configure(ctx context.Context, set sandbox.Options) (err error) {
 	return err
 }
 
+// quietTimeout limits the writes of a walk after one step.
+const quietTimeout = 4 * time.Second
+
 // writer says from which host the writer connects.
 func (l *lab) writer() (w workload.WriterConfig, err error) {
 	host := hosts.Application
 	switch {
+	case l.key.quiet:
+		return workload.WriterConfig{Patience: quietTimeout}, nil
 	case l.o.RemoteWriter <= 0:
 		return w, nil
 	case l.Site != nil && l.Stores != nil:
@@ -294,7 +309,7 @@ func (l *lab) wholeNow(ctx context.Context) error {
 	if len(members) != len(l.Cluster.Nodes()) { // an outage of the store expires sessions and their keys
 		return fmt.Errorf("the store has the members %v", members)
 	}
-	if last := l.load.Writer.Last(); l.load.Now()-last.Acked > time.Second {
+	if last := l.load.Writer.Last(); !l.key.quiet && l.load.Now()-last.Acked > time.Second {
 		return fmt.Errorf("the latest write was acknowledged at %s", last.Acked.Round(time.Millisecond))
 	}
 	return nil

@@ -29,12 +29,12 @@ func testOptions(t *testing.T) Options {
 	}
 	bin := filepath.Dir(pgtest.Binary(t, "regent"))
 	o := Options{
-		Dir: pgtest.SocketDir(t), Bin: bin, PGBin: pgtest.BinDir(t), Out: t.Output(), Programs: map[sandbox.StoreKind]string{},
+		Dir: pgtest.SocketDir(t), Bin: bin, PGBin: pgtest.BinDir(t), Out: t.Output(),
 	}
 	for _, k := range sandbox.StoreKinds() {
 		if program := k.Program(); program != "" {
-			o.Programs[k] = filepath.Join(bin, program)
-			if _, err := os.Stat(o.Programs[k]); err != nil {
+
+			if _, err := os.Stat(filepath.Join(bin, program)); err != nil {
 				pgtest.Need(t, "no server of "+string(k)+": scripts/"+program+"-server.sh builds one")
 			}
 		}

@@ -14,6 +14,7 @@ import (
 // Parse reads a script. An error lists every line that is wrong, as name.txt:LINE: what.
 func Parse(name, text string) (*Script, error) {
 	p := newParser(name)
+	p.s.text = text
 	for i, line := range strings.Split(text, "\n") {
 		p.line = i + 1
 		line = strings.TrimSpace(line)

@@ -193,33 +193,3 @@ func TestTheCoreRowsAreThere(t *testing.T) {
 		}
 	}
 }
-
-// A rotation runs every sixth row, six rotations run all rows, and eventually every row runs on every store.
-func TestARotationTouchesEveryRowAndEveryStore(t *testing.T) {
-	scripts, err := Scripts()
-	if err != nil {
-		t.Fatal(err)
-	}
-	pairs, rows := map[pair]bool{}, map[string]int{}
-	for rotation := range Turns * len(share) {
-		stores := map[sandbox.StoreKind]bool{}
-		for _, p := range (Options{Rotate: true, Rotation: rotation}).plan(scripts) {
-			rows[p.script.Name]++
-			stores[p.key.store] = true
-			pairs[p] = true
-		}
-		for _, s := range scripts {
-			if times := (rotation + 1) / Turns; (rotation+1)%Turns == 0 && rows[s.Name] != times {
-				t.Errorf("after %d rotations %s was replayed %d times", rotation+1, s.Name, rows[s.Name])
-			}
-		}
-		if len(stores) != len(sandbox.StoreKinds()) {
-			t.Errorf("rotation %d: only %v", rotation, stores)
-		}
-	}
-	for _, p := range (Options{}).plan(scripts) {
-		if !pairs[p] {
-			t.Errorf("%s on %s is in no rotation", p.script.Name, p.key.store)
-		}
-	}
-}

@@ -63,48 +63,18 @@ expect    outage at most 1s
 }
 
 func TestTheTableOfBothSaysWhatWasNotKept(t *testing.T) {
-	r := Report{Results: []Result{
-		{Script: "03-replica-agent-killed", Program: sandbox.Regent, Outcome: Kept, Outage: 20 * time.Millisecond},
-		{Script: "03-replica-agent-killed", Program: sandbox.Patroni, Outcome: Broken, Lost: 7, Why: []string{"it's all\ngone"}},
-	}}
+	kept := Result{Script: "03-replica-agent-killed", Store: sandbox.Etcd3Store, Program: sandbox.Regent, Outcome: Kept, Outage: time.Second}
+	broken := kept
+	broken.Program, broken.Outcome, broken.Lost, broken.Why = sandbox.Patroni, Broken, 7, []string{"it's all gone"}
 	var text strings.Builder
-	if err := r.Beside(&text, "patroni 3.0.2"); err != nil {
+	if err := (Report{Pace: Beside, Patroni: "Patroni 3.0.2", Results: []Result{kept, broken}}).Markdown(&text); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{
-		"patroni 3.0.2", "| outage 20ms · lost 0 · two primaries 0 · all stream after 0 | **not kept** outage 0 · lost 7 ·",
-		"* patroni, `03-replica-agent-killed`: it's all gone\n",
+		"| Patroni 3.0.2, `ttl`", "| 1.00 s | 1.00 s<br>**failed**<br>rows lost: 7 |\n\n", "on patroni, broken: it's all gone\n",
 	} {
 		if !strings.Contains(text.String(), want) {
 			t.Errorf("the table lacks %q:\n%s", want, text.String())
 		}
-	}
-	if strings.Contains(text.String(), "not chosen") {
-		t.Errorf("a row that nobody was put through is in the table:\n%s", text.String())
-	}
-}
-
-// The result of a row that passed in an earlier run is reused. Every other row runs again.
-func TestWhatAnEarlierRunKeptIsTakenOver(t *testing.T) {
-	all := scripts(t)
-	p := Options{Row: "03-replica-agent-killed", Stores: []sandbox.StoreKind{sandbox.RaftStore}}.plan(all)[0]
-	earlier := Result{Script: p.script.Name, Store: p.key.store, Program: p.key.program, Outcome: Kept, Outage: time.Second}
-	o := Options{Earlier: &Report{Results: []Result{earlier}}}
-	if r, ok := o.kept(p); !ok || r.Outage != time.Second {
-		t.Errorf("a row that was kept isn't taken over: %+v", r)
-	}
-	for _, change := range []func(*Result){
-		func(r *Result) { r.Outcome = Broken }, func(r *Result) { r.Store = sandbox.Etcd3Store },
-		func(r *Result) { r.Program = sandbox.Patroni }, func(r *Result) { r.Script = "04-replica-without-store" },
-	} {
-		other := earlier
-		change(&other)
-		o.Earlier.Results = []Result{other}
-		if _, ok := o.kept(p); ok {
-			t.Errorf("a row is taken over from %+v", other)
-		}
-	}
-	if _, ok := (Options{}).kept(p); ok {
-		t.Error("a row is taken over from nowhere")
 	}
 }

@@ -3,7 +3,6 @@ package live
 import (
 	"context"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
@@ -32,6 +31,9 @@ func (o Options) timingsOf(key labKey) (ttl, loopWait, retryTimeout time.Duratio
 	if key.calm {
 		return Slow.Timings(key.store)
 	}
+	if key.quiet && o.TTL == 0 && key.store == sandbox.RaftStore {
+		key.store = sandbox.Etcd3Store // whose lease survives the work of a busy host
+	}
 	if key.longLease && o.Pace == Fast {
 		o.Pace = Beside
 	}
@@ -50,10 +52,13 @@ func (l *lab) slack() time.Duration {
 	return l.Profile.Sizes.Slack()
 }
 
+// stopForm and tellForm are the two steps that stop an agent cleanly.
+const stopForm, tellForm = "stop agent of NODE", "tell the agent of NODE to stop"
+
 // plannedForms lists the steps that are not faults. PostgreSQL must get through them without crash recovery.
 func plannedForms() []string {
 	return []string{
-		"stop agent of NODE", "start agent of NODE", "stop postgres of NODE", "restart postgres of NODE",
+		stopForm, tellForm, walkForm, "fill a table at NODE", "start agent of NODE", "stop postgres of NODE", "restart postgres of NODE",
 		"switchover from NODE to NODE", "ask for a switchover from NODE to NODE", "pause the cluster", "resume the cluster",
 		"set NAME=VALUE", "wait SPAN", "write COUNT rows at NODE", "write COUNT megabytes of WAL at NODE", "checkpoint NODE",
 		"make a logical slot at NODE", "keep all cores busy", "hide the archive", "take checkpoints during SPAN",
@@ -61,34 +66,42 @@ func plannedForms() []string {
 	}
 }
 
-// excuse tells the profile that the step is a fault and may cause an unclean shutdown. Call it before the step.
-func (r *run) excuse(s Step) {
-	p := r.Profile
-	if p == nil || s.Kind != Do {
+// excuse tells the profile if a step on these members is a fault, and may cause an unclean shutdown. Call it before the step.
+func (r *run) excuse(form string, who ...*sandbox.Node) {
+	if r.Profile == nil {
 		return
 	}
-	n, _ := r.member(strings.Join(s.args, " ")) // nil unless the step names just a member
-	switch form := s.verb.Form; {
-	case form == "reinit NODE" && n != nil:
-		p.Excuse(n)
-	case form == "stop agent of NODE" && r.Stores == nil && r.agents() <= r.script.Members/2+1:
-		p.Excuse() // the embedded store loses its majority, and the primary its lease
-	case !slices.Contains(plannedForms(), form):
-		p.Excuse()
+	switch form {
+	case "reinit NODE":
+		r.Profile.Excuse(who...)
+		return
+	case stopForm, tellForm:
+		stopping := slices.DeleteFunc(slices.Clone(who), func(n *sandbox.Node) bool { return !n.On() })
+		if !r.hasQuorum(r.agents() - len(stopping)) { // the primary has to stop before its lease ends
+			r.Profile.Excuse()
+		}
+	case "crash postgres of NODE", "stop postgres of NODE":
+		r.primaryEnded = r.primaryEnded || who[0] == r.names["primary"]
 	}
-	if n == r.names["primary"] && (s.verb.Form == "crash postgres of NODE" || s.verb.Form == "stop postgres of NODE") {
-		r.primaryEnded = true
+	if !slices.Contains(plannedForms(), form) {
+		r.Profile.Excuse()
 	}
 }
 
-// agents counts the running agents.
-func (r *run) agents() (count int) {
-	for _, n := range r.Cluster.Nodes() {
-		if _, runs := n.AgentPID(); runs {
+// agents counts the agents that should be running.
+func (l *lab) agents() (count int) {
+	for _, n := range l.Cluster.Nodes() {
+		if n.On() {
 			count++
 		}
 	}
 	return count
+}
+
+// hasQuorum reports whether the store works with that many agents.
+func (l *lab) hasQuorum(agents int) bool {
+	witnesses := len(l.Cluster.Witnesses())
+	return l.Stores != nil || 2*(agents+witnesses) > l.key.members+witnesses
 }
 
 // verify adds the profile's checks to the evidence. A row whose cluster has not recovered gets none of them, so it

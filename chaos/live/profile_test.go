@@ -42,7 +42,7 @@ func replayOnProfile(t *testing.T, sizes production.Sizes, k sandbox.StoreKind, 
 	o := testOptions(t)
 	pgtest.Tool(t, "pgbackrest", "/usr/bin/pgbackrest")
 	o.Profile, o.Stores = &sizes, []sandbox.StoreKind{k}
-	o.Only = func(s *Script, _ sandbox.StoreKind) bool { return slices.Contains(names, s.Name) }
+	o.Only = func(s *Script) bool { return slices.Contains(names, s.Name) }
 	replayAll(t, o, len(names))
 }
 

@@ -1,7 +1,6 @@
 package live
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -36,7 +35,7 @@ func (r Result) line(w io.Writer) {
 	if r.Production != nil {
 		chaos.Printf(w, "         %s\n", r.Production)
 	}
-	for _, why := range r.Why {
+	for _, why := range slices.Concat(r.Why, r.Notes) {
 		chaos.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
 	}
 	if r.Folder != "" {
@@ -56,40 +55,24 @@ func (r Result) figures() string {
 	if r.Outcome == NotRun {
 		return "–"
 	}
-	text := fmt.Sprintf("outage %s · lost %d · two primaries %s · all stream after %s", short(r.Outage), r.Lost, short(r.Two),
-		short(r.Streaming))
+	var parts []string
+	add := func(wanted bool, format string, args ...any) {
+		if wanted {
+			parts = append(parts, fmt.Sprintf(format, args...))
+		}
+	}
+	add(r.Outage > 0, "outage %s", short(r.Outage))
+	add(true, "lost %d · two primaries %s · all stream after %s", r.Lost, short(r.Two), short(r.Streaming))
 	if r.Told != nil {
-		text += " · Regent reports " + r.Told.text(short)
+		add(true, "Regent reports %s", r.Told.text(short))
 	}
-	if len(r.Happened) > 0 {
-		text += " · " + strings.Join(r.Happened, ", ")
-	}
-	if r.Takeovers > 0 {
-		text += " · taken over early"
-	}
-	if r.Deposed > 0 {
-		text += ", the old primary ran on for " + short(r.Deposed)
-	}
-	if r.Questions > 0 {
-		text += fmt.Sprintf(" · %d answers in order", r.Questions)
-	}
-	switch {
-	case r.Window > 0 || r.Pressed > 0:
-		text += fmt.Sprintf(" · thawed for %s", short(r.Window))
-	case r.Slept > 0:
-		text += " · thawed, and nobody measured for how long"
-	}
-	return text
-}
-
-// JSON writes the report.
-func (r Report) JSON(w io.Writer) error {
-	enc := json.NewEncoder(w)
-	enc.SetIndent("", "  ")
-	if err := enc.Encode(r); err != nil {
-		return fmt.Errorf("write the report: %w", err)
-	}
-	return nil
+	add(r.Happened != nil, "%s", strings.Join(r.Happened, ", "))
+	add(r.Takeovers > 0, "taken over early")
+	add(r.Deposed > 0, "the old primary ran on for %s", short(r.Deposed))
+	add(r.Questions > 0, "%d answers in order", r.Questions)
+	add(r.Window > 0 || r.Pressed > 0, "thawed for %s", short(r.Window))
+	add(r.Slept > r.Pressed, "thawed, and nobody measured for how long")
+	return strings.Join(parts, " · ")
 }
 
 // Text prints the totals.
@@ -103,57 +86,48 @@ func (r Report) Text(w io.Writer) {
 		counts[NotRun])
 }
 
-// stores returns the stores that have a result.
-func (r Report) stores() []sandbox.StoreKind {
-	return slices.DeleteFunc(allStores(), func(k sandbox.StoreKind) bool {
-		return !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Store == k })
-	})
-}
-
-// ttlOn returns the ttl in the heading of a store's column, which is that of its first result.
-func (r Report) ttlOn(k sandbox.StoreKind) time.Duration {
-	return r.Results[slices.IndexFunc(r.Results, func(x Result) bool { return x.Store == k })].TTL
-}
-
-// markdownHead describes the host, and begins a table with these columns and one for each store.
-func (r Report) markdownHead(w io.Writer, head string) {
-	chaos.Printf(w, "%s\n", r.Machine)
-	if r.Again > 0 {
-		chaos.Printf(w, "%d of the figures are from a second run, because the first run failed or left out those rows.\n", r.Again)
-	}
-	for _, k := range r.stores() {
-		head += fmt.Sprintf(" %s, `ttl` %.0f |", k, r.ttlOn(k).Seconds())
-	}
-	chaos.Printf(w, "\n%s\n|%s\n", head, strings.Repeat("---|", strings.Count(head, "|")-1))
-}
-
-// Markdown writes the failure table, with a column for each store that was used.
+// Markdown writes the failure table, with a column for each store and program that was used.
 func (r Report) Markdown(w io.Writer) error {
-	if r.Sites {
-		return r.markdownSites(w)
+	// The first result of each column gives it its heading.
+	var columns []Result
+	o := Options{Pace: r.Pace, Sites: r.Sites}
+	for _, x := range r.Results {
+		if !slices.ContainsFunc(columns, func(c Result) bool { return c.where() == x.where() }) {
+			columns, o.Stores = append(columns, x), append(o.Stores, x.Store)
+		}
 	}
-	scripts, err := Options{Pace: r.Pace, Stores: r.stores()}.scripts()
+	scripts, err := o.scripts()
 	if err != nil {
 		return err
 	}
-	stores, head := r.stores(), "| Script | Where | Fault | What must happen |"
-	if r.Pace == Modes {
+	head := "| Script | Where | Fault | What must happen |"
+	switch {
+	case r.Sites:
+		head = "| Fault | What must happen | Layout | Goal for the outage |"
+	case r.Pace == Modes:
 		head = "| Fault | Mode |"
 	}
-	r.markdownHead(w, head)
-	for _, s := range scripts {
+	for _, c := range columns {
+		head += fmt.Sprintf(" %s, `ttl` %.0f |", strings.Replace(c.where(), string(sandbox.Patroni), r.Patroni, 1), c.TTL.Seconds())
+	}
+	chaos.Printf(w, "%s\n\n%s\n|%s\n", r.Machine, head, strings.Repeat("---|", strings.Count(head, "|")-1))
+	for _, s := range inEachLayout(scripts) {
 		if !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Script == s.Name }) {
 			continue
 		}
-		if r.Pace == Modes {
-			chaos.Printf(w, "| %s | %s |", s.English.Scenario, s.English.Where)
-		} else {
-			chaos.Printf(w, "| %s | %s | %s | %s |", s.Name, s.English.Where, s.English.Scenario, s.Asserts)
+		cells := []string{s.Name, s.English.Where, s.English.Scenario, s.Asserts}
+		switch {
+		case r.Sites && s.Goal > 0:
+			cells = []string{s.English.Scenario, s.Asserts, string(s.layout()), "≤ " + chaos.Seconds(s.Goal)}
+		case r.Sites:
+			cells = []string{s.English.Scenario, s.Asserts, string(s.layout()), "–"}
+		case r.Pace == Modes:
+			cells = []string{s.English.Scenario, s.English.Where}
 		}
-		for _, k := range stores {
-			chaos.Printf(w, " %s |", r.cell(s, k))
+		for _, c := range columns {
+			cells = append(cells, r.cell(s, c))
 		}
-		chaos.Printf(w, "\n")
+		chaos.Printf(w, "| %s |\n", strings.Join(cells, " | "))
 	}
 	r.markdownTrouble(w)
 	return nil
@@ -162,17 +136,16 @@ func (r Report) Markdown(w io.Writer) error {
 // seePerformance stands for an outage that the page on performance has, from several trials on an empty database.
 const seePerformance = "see Performance"
 
-func (r Report) cell(s *Script, k sandbox.StoreKind) string {
-	i := slices.IndexFunc(r.Results, func(x Result) bool { return x.Script == s.Name && x.Store == k })
+func (r Report) cell(s *Script, column Result) string {
+	x, played := r.find(s.Name, column.Program, column.Store)
 	switch {
-	case !s.appliesTo(k):
+	case !s.appliesTo(column.Store):
 		return "does not apply"
-	case i < 0 || r.Results[i].Outcome == NotRun:
+	case !played || x.Outcome == NotRun:
 		return "**not run**"
 	}
-	x := r.Results[i]
 	lines := []string{chaos.Seconds(x.Outage)}
-	if s.outage != "" && (r.Profile == nil || s.outage != seePerformance) {
+	if s.outage != "" && r.Pace != Beside && (r.Profile == nil || s.outage != seePerformance) {
 		lines[0] = s.outage
 	}
 	add := func(wanted bool, line string) {
@@ -188,7 +161,7 @@ func (r Report) cell(s *Script, k sandbox.StoreKind) string {
 			lines = append(lines, told)
 		}
 	}
-	add(x.TTL != r.ttlOn(k), fmt.Sprintf("with `ttl` %.0f", x.TTL.Seconds()))
+	add(x.TTL != column.TTL, fmt.Sprintf("with `ttl` %.0f", x.TTL.Seconds()))
 	add(x.Outcome == Broken, "**failed**")
 	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))
@@ -207,6 +180,6 @@ func (r Report) markdownTrouble(w io.Writer) {
 	}
 	chaos.Printf(w, "\nThese rows failed:\n\n")
 	for _, x := range failed {
-		chaos.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.Store, x.Outcome, strings.Join(x.Why, "; "))
+		chaos.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.where(), x.Outcome, strings.Join(x.Why, "; "))
 	}
 }

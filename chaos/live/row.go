@@ -35,11 +35,13 @@ type Result struct {
 	Script  string            `json:"script"`
 	Store   sandbox.StoreKind `json:"store"`
 	Program sandbox.Program   `json:"program"`
-	Fencing string            `json:"fencing"`
-	TTL     time.Duration     `json:"ttl"`
-	Outcome Outcome           `json:"outcome"`
+
+	TTL     time.Duration `json:"ttl"`
+	Outcome Outcome       `json:"outcome"`
 	// Why lists the violations, or the reason why the row could not run.
 	Why []string `json:"why,omitempty"`
+	// Notes lists the refused steps of a walk, and the losses that were unavoidable.
+	Notes []string `json:"notes,omitempty"`
 	// Unwatched means that nothing went wrong, but the host was too busy for the watcher to poll often enough. The row
 	// counts as not run, although it has figures.
 	Unwatched bool `json:"unwatched,omitempty"`
@@ -104,7 +106,7 @@ type Result struct {
 
 func (l *lab) result(s *Script) Result {
 	ttl, _, _ := l.o.timingsOf(l.key)
-	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, Fencing: s.Fencing, TTL: ttl, Outcome: NotRun}
+	return Result{Row: s.Row, Script: s.Name, Store: l.key.store, Program: l.key.program, TTL: ttl, Outcome: NotRun}
 }
 
 // A row that the host was too busy to watch is retried at least this often and this long. Three tries of a short row
@@ -144,7 +146,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 		result.Why = []string{fmt.Sprintf("interrupted: %v", context.Cause(ctx))}
 		return result
 	}
-	result.Undone, result.Happened = r.undone, r.happened
+	result.Undone, result.Happened, result.Notes = r.undone, r.happened, r.notes
 	e := r.evidence(ctx, &result)
 	result.Decisions = r.journals(&e)
 	for _, n := range r.Cluster.Nodes() {
@@ -163,6 +165,9 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	v := judge.Judge(e)
 	l.rememberLostRows(v)
 	result.take(v, e)
+	if l.key.quiet {
+		result.Outage = 0 // nothing writes all the time
+	}
 	if t := &r.service; t.took > 0 {
 		result.Outage, result.Streaming = t.took, max(0, r.from+result.Streaming-t.began)
 	}
@@ -249,7 +254,7 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	e := a.Evidence(ctx, r.from)
 	e.Fault, e.Freezes, e.LostBefore, e.MayLose = "row "+r.script.Row, r.freezes, r.lost, r.mayLose && !r.script.Synchronous()
 	e.MayBeTwo, e.Bounds, e.Broken, e.Noticed = r.mayBeTwo, r.bounds, append(r.broken, e.Broken...), map[string]time.Duration{}
-	if r.script.disturbs() { // a promotion leaves a trace, however seldom a slowed member could be polled
+	if r.script.disturbs() || r.key.quiet { // a promotion leaves a trace, however seldom a slowed member could be polled
 		e.MinRate = 0
 	}
 	result.Acked, result.Redo = a.Writer.Acked()-r.acked, r.redo

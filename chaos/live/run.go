@@ -62,6 +62,7 @@ type run struct {
 	undone            bool           // a do step has failed
 	written           map[string]int // acknowledged rows, by the name of the member
 	broken            []string
+	notes             []string            // what a walk has seen that is no failure
 	severities        map[string]severity // of those entries of broken that are not unsafe
 	lostServers       []*sandbox.StoreServer
 	unblock           func()         // ends the query that blocks a replay
@@ -124,7 +125,7 @@ func (r *run) settle(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, settleWithin+r.slack())
 	defer cancel()
-	if err := r.await(ctx, r.wholeNow); err != nil {
+	if err := await(ctx, r.wholeNow); err != nil {
 		return err
 	}
 	for _, setting := range r.settings() {
@@ -136,12 +137,14 @@ func (r *run) settle(ctx context.Context) error {
 		return err
 	}
 	if profile != nil {
-		if err := errors.Join(profile.Begin(ctx), r.await(ctx, r.wholeNow)); err != nil {
+		if err := errors.Join(profile.Begin(ctx), await(ctx, r.wholeNow)); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(r.connectApplication(ctx), r.load.AwaitSteady(ctx)); err != nil {
-		return err
+	if !r.key.quiet {
+		if err := errors.Join(r.connectApplication(ctx), r.load.AwaitSteady(ctx)); err != nil {
+			return err
+		}
 	}
 	return r.remember(ctx)
 }
@@ -164,7 +167,7 @@ func (r *run) nameMembers(ctx context.Context) error {
 		}
 	}
 	rest = r.neighboursLast(primary, rest)
-	err = r.await(ctx, func(ctx context.Context) error {
+	err = await(ctx, func(ctx context.Context) error {
 		names, _ := standbys(ctx, r)
 		if len(names) != r.script.standbys() {
 			return fmt.Errorf("the synchronous standbys are %v", names)
@@ -185,7 +188,7 @@ func (r *run) nameMembers(ctx context.Context) error {
 
 // remember records the state before the first step, for later comparison.
 func (r *run) remember(ctx context.Context) (err error) {
-	err = r.look(ctx, func(ctx context.Context) (err error) {
+	err = look(ctx, func(ctx context.Context) (err error) {
 		if r.firstTimeline, err = r.timeline(ctx); err != nil {
 			return err
 		}
@@ -206,10 +209,10 @@ func (r *run) remember(ctx context.Context) (err error) {
 }
 
 // await polls a condition until it holds. It returns the last error but one, because ctx may have cut the last evaluation short.
-func (r *run) await(ctx context.Context, holds func(context.Context) error) (last error) {
+func await(ctx context.Context, holds func(context.Context) error) (last error) {
 	for {
-		look, cancel := context.WithTimeout(ctx, probeTimeout)
-		err := holds(look)
+		one, cancel := context.WithTimeout(ctx, probeTimeout)
+		err := holds(one)
 		cancel()
 		if err == nil {
 			return nil
@@ -223,7 +226,7 @@ func (r *run) await(ctx context.Context, holds func(context.Context) error) (las
 
 // look evaluates a condition once. If no primary was found because a member's answer timed out, it retries for up to
 // probeTimeout. A busy host can stall for longer than the timeout of a single query.
-func (r *run) look(ctx context.Context, holds func(context.Context) error) error {
+func look(ctx context.Context, holds func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	for {
@@ -268,7 +271,7 @@ func (r *run) play(ctx context.Context) {
 		}
 	}
 	r.whole(ctx)
-	if len(r.broken) == len(r.severities) {
+	if len(r.broken) == len(r.severities) && !r.key.quiet { // a walk may leave real problems, such as a pending restart
 		r.checkNoFalseProblems(ctx)
 	}
 }
@@ -278,7 +281,7 @@ func (r *run) play(ctx context.Context) {
 func (r *run) startLists() {
 	c, a := r.Cluster, r.load
 	r.lists = workload.NewLists(workload.ListsConfig{DSN: c.DSN(), Nodes: c.PortNames(), Members: c.Targets(), Origin: a.Origin})
-	_ = r.look(r.over, r.lists.Prepare)           // on failure, Run retries
+	_ = look(r.over, r.lists.Prepare)             // on failure, Run retries
 	r.work.Go(func() { _ = r.lists.Run(r.over) }) // returns nil when the script ends
 }
 
@@ -298,7 +301,7 @@ func (r *run) step(ctx context.Context, s Step) (err error) {
 		}(time.Now(), limit)
 		limit += r.o.grace
 	}
-	r.excuse(s)
+
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	holds := func(ctx context.Context) error { return r.apply(ctx, s, s.verb.holds) }
@@ -314,16 +317,19 @@ func (r *run) step(ctx context.Context, s Step) (err error) {
 			return nil
 		})
 	case s.Kind == Do:
-		return r.apply(ctx, s, s.verb.do)
+		return r.apply(ctx, s, func(c call) error {
+			r.excuse(s.verb.Form, c.node)
+			return s.verb.do(c)
+		})
 	case s.Kind == WaitFor:
-		if err := r.await(ctx, holds); err != nil {
+		if err := await(ctx, holds); err != nil {
 			return fmt.Errorf("not within %s: %w", limit, err)
 		}
 		return nil
 	}
 	until := time.Now().Add(s.For.Of(ttl))
 	for {
-		err := r.look(ctx, holds)
+		err := look(ctx, holds)
 		if err != nil || time.Now().After(until) {
 			return err
 		}
@@ -341,7 +347,7 @@ func (r *run) whole(ctx context.Context) {
 	began, limit := time.Now(), wholeWithin+2*r.Cluster.TTL()+r.slack()
 	ctx, cancel := context.WithTimeout(ctx, limit+r.o.grace)
 	defer cancel()
-	if err := r.await(ctx, r.wholeNow); err != nil {
+	if err := await(ctx, r.wholeNow); err != nil {
 		r.broken = append(r.broken, fmt.Sprintf("after the last step it wasn't whole within %s: %v", limit+r.o.grace, err))
 	} else {
 		r.noteIfLate("whole after the last step", began, limit)
@@ -359,8 +365,8 @@ func (r *run) watchStreaming() {
 	r.streamed.Store(int64(r.from))
 	r.work.Go(func() {
 		for {
-			look, cancel := context.WithTimeout(context.WithoutCancel(r.over), probeTimeout)
-			err := r.allStream(look)
+			one, cancel := context.WithTimeout(context.WithoutCancel(r.over), probeTimeout)
+			err := r.allStream(one)
 			cancel()
 			if err != nil {
 				r.streamed.Store(0)

@@ -57,6 +57,10 @@ type Script struct {
 	Settings []string
 	Steps    []Step
 
+	// text is the file, and empty for a composed script.
+	text string
+	// leastDisks are the small disks that its cluster has, also if no step needs them.
+	leastDisks disks
 	// outage is what the failure table says in place of the measured outage, if that would mislead.
 	outage string
 	// ofTable is set for a row of the failure table, in which Regent's own figure for the outage is judged.

@@ -20,7 +20,7 @@ func serviceVerbs() []Verb {
 				"true is reported in place of the outage. `outage at most` does not apply to it.",
 			do: func(c call) error {
 				old := c.names["primary"].Name()
-				return c.await(c.ctx, func(context.Context) error { return c.service.stop(old, c.load.Writer.Log().Acks) })
+				return await(c.ctx, func(context.Context) error { return c.service.stop(old, c.load.Writer.Log().Acks) })
 			}},
 		{Form: "mark the pod of NODE as not ready", Needs: onKubernetes,
 			Doc: "Does what a kubelet does when the container has ended. It lasts until the script ends.",
@@ -85,7 +85,7 @@ func timeService(c call) error {
 	c.work.Go(func() {
 		t.see(nil, 0, k.WatchService(c.over, func(nodes []string) { t.see(nodes, c.now(), nil) }))
 	})
-	err := c.await(c.ctx, func(context.Context) error {
+	err := await(c.ctx, func(context.Context) error {
 		node, _, err := t.only()
 		if err == nil && node != c.names["primary"].Name() {
 			err = fmt.Errorf("the Service names %s", node)

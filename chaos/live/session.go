@@ -2,6 +2,7 @@ package live
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -84,9 +85,13 @@ func (s *Session) play(ctx context.Context, p pair) Result {
 	}
 	result := s.lab.row(ctx, p.script)
 	// A failed script may leave the cluster in any state, so the next one gets a new cluster.
-	if result.Outcome == Broken || result.Tries > 1 && (result.Outcome != Kept || s.o.Keep) {
+	if result.Outcome == Broken || result.Outcome == NotRun && p.key.quiet && ctx.Err() == nil || result.Tries > 1 && (result.Outcome != Kept || s.o.Keep) {
 		result.Folder = s.dir
-		if err := s.Close(true); err != nil {
+		err := s.Close(true)
+		if p.script.text != "" {
+			err = errors.Join(err, os.WriteFile(filepath.Join(s.dir, "script.txt"), []byte(p.script.text), 0o644))
+		}
+		if err != nil {
 			result.Why = append(result.Why, err.Error())
 			result.Outcome, result.Unwatched, result.severity = Broken, false, unsafe
 		}

@@ -125,7 +125,7 @@ func (v voters) moveLeader(ctx context.Context) error {
 
 // raftLeader returns the Raft leader, waiting for an election to end if necessary.
 func (r *run) raftLeader(ctx context.Context) (n *sandbox.Node, err error) {
-	err = r.await(ctx, func(ctx context.Context) (err error) {
+	err = await(ctx, func(ctx context.Context) (err error) {
 		n, err = r.Cluster.RaftLeader(ctx)
 		return err
 	})

@@ -3,185 +3,242 @@ package live
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
+	"math/rand/v2"
 	"slices"
+	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// StormOptions configure a storm, which is a series of random scripts. One such script is called a gust. The first
-// limit that is reached ends the storm.
-type StormOptions struct {
-	// Options names the binaries and directories. The fields that choose rows are ignored.
-	Options
-	Store sandbox.StoreKind
-	// Sync turns on synchronous mode and Quorum quorum mode. In both, no fault may lose an acknowledged row.
-	Sync, Quorum bool
-	// Members is the size of the cluster, 3 or 5; zero: 3.
-	Members int
-	// Seed determines the faults. Gust is the number of the first script, and Gusts is how many to play. No script begins
-	// after For. Zero means no limit.
-	Seed        uint64
-	Gust, Gusts uint64
-	For         time.Duration
+// Storm plays random scripts of overlapping faults, on 3 or 5 members. One such script is called a gust.
+func Storm(ctx context.Context, o Series) (Report, error) {
+	if o.Members = cmp.Or(o.Members, usualMembers); o.Members != usualMembers && o.Members != maxMembers {
+		return Report{}, fmt.Errorf("a storm has 3 or 5 members, not %d", o.Members)
+	}
+	var n uint64
+	next := func() (*Script, error) {
+		n++
+		s, err := Parse(fmt.Sprintf("gust-%d", n), o.randomScript(n, hosts.Inside()))
+		s.Servers, s.leastDisks = true, agentDisks // so that all gusts share one cluster
+		return s, err
+	}
+	return o.record(ctx, func(r *recorder) error { return o.playRandom(ctx, r, next, func() {}) })
 }
 
-// StormResult is the result of a storm, with one Result for each script.
-type StormResult struct {
-	Seed    uint64            `json:"seed"`
-	Store   sandbox.StoreKind `json:"store"`
-	Sync    bool              `json:"synchronous"`
-	Quorum  bool              `json:"quorum,omitempty"`
-	Members int               `json:"members"`
-	TTL     time.Duration     `json:"ttl"`
-	Began   time.Time         `json:"began"`
-	Took    time.Duration     `json:"took"`
-	Results []Result          `json:"gusts"`
-	// Script is the text of the script that broke a guarantee, if any.
-	Script string `json:"script,omitempty"`
+// stormFault is one fault of a storm. begin and end are steps of a script, separated by "; ". X stands for the target
+// member and Y for another one.
+type stormFault struct {
+	begin, end string
+	// hard means that in asynchronous mode the fault may lose rows if it hits the primary.
+	hard bool
+	// ofPrimary restricts the target to the primary. ofStore makes it the store.
+	ofPrimary, ofStore bool
+	// onHosts means that the fault needs simulated hosts.
+	onHosts bool
+	// first means that the fault needs a whole cluster, so it must come first. alone means that no fault may follow it.
+	first, alone bool
+	// promotes means that the fault briefly creates a second primary. No replication mode protects the writes to that one.
+	promotes bool
+	// standby means that the target must not be the primary. noTarget means that the fault hits neither a member nor the
+	// store.
+	standby, noTarget bool
+	// sync restricts the fault to synchronous mode.
+	sync bool
+	// setting is a setting that the fault needs. store, if set, restricts the fault to that store.
+	setting string
+	store   sandbox.StoreKind
 }
 
-// maxUnwatched is how many scripts may be inconclusive because the host was too busy to watch them.
-const maxUnwatched = 5
+// maxTwoPrimaries is how long a member that was promoted behind its agent's back may stay primary.
+const maxTwoPrimaries = time.Second
 
-// Storm plays random scripts one after the other on one cluster, until it reaches a limit or a guarantee is broken. The
-// result is valid even with an error. Broken guarantees are reported in the result, not in the error.
-func Storm(ctx context.Context, o StormOptions) (result StormResult, err error) {
-	result = StormResult{Seed: o.Seed, Store: o.Store, Sync: o.mode() != "", Quorum: o.Quorum, Members: o.members(), Began: time.Now()}
-	if o.members() != usualMembers && o.members() != maxMembers {
-		return result, fmt.Errorf("a storm has 3 or 5 members, not %d", o.Members)
+// stormFaults lists all faults. After each has ended, the cluster must be able to recover by itself.
+func stormFaults() []stormFault {
+	return []stormFault{
+		{begin: "kill agent of X", end: "start agent of X", hard: true},
+		{begin: "kill keeper of X", hard: true},
+		{begin: "crash postgres of X", hard: true},
+		{begin: "stop postgres of X"},
+		{begin: "kill node of X", end: "start agent of X", hard: true},
+		{begin: "stop agent of X", end: "start agent of X", hard: true},
+		{begin: "freeze agent of X", end: "thaw agent of X", hard: true},
+		{begin: "freeze keeper of X", end: "thaw keeper of X", hard: true},
+		{begin: "freeze postmaster of X", end: "thaw postmaster of X", hard: true},
+		{begin: "freeze node of X", end: "thaw node of X", hard: true},
+		{begin: "ask for a switchover from primary to X", standby: true},
+		{begin: "stop the store", end: "start the store", hard: true, ofStore: true},
+		{begin: "move the leader of the store", ofStore: true, hard: true},
+		{begin: "lose a minority of the store", end: "restore the store", ofStore: true},
+		{begin: "lose a majority of the store", end: "restore the store", hard: true, ofStore: true},
+		{begin: "cut X from store", end: "heal X", hard: true, onHosts: true},
+		{begin: "cut X from peers", end: "heal X", hard: true, onHosts: true},
+		{begin: "cut X from everything", end: "heal X", hard: true, onHosts: true},
+		{begin: "cut what X sends to Y", end: "heal X", hard: true, onHosts: true},
+		{begin: "slow X to the store by 40ms losing 3 percent", end: "heal X", hard: true, onHosts: true},
+		{begin: "make starts of X fail; crash postgres of X", end: "let X start again", hard: true},
+		{begin: "make starts of X hang; crash postgres of X", end: "let X start again", hard: true, ofPrimary: true,
+			setting: "primary_start_timeout=3"},
+		{begin: "promote X behind the agent's back writing 3 rows", standby: true, first: true, alone: true, promotes: true},
+		{begin: "kill walreceiver of X", standby: true, first: true},
+		{begin: "freeze walreceiver of X", end: "thaw walreceiver of X", standby: true, first: true},
+		{begin: "kill backend of X", hard: true, first: true},
+		{begin: "restart postgres of X", hard: true, first: true},
+		{begin: "reinit X", standby: true, first: true},
+		{begin: "pause the cluster; kill agent of X", end: "start agent of X; resume the cluster", hard: true, first: true, alone: true},
+		{begin: "fill the disk under journal of X", end: "free the disk under journal of X", onHosts: true},
+		{begin: "fill the disk under raft of X", end: "free the disk under raft of X", hard: true, onHosts: true, store: sandbox.RaftStore},
+		// Data is replaced only while the cluster is whole: later the member may have the last copy.
+		{begin: "kill node of X; remove the data of X", end: "start agent of X", hard: true, first: true},
+		// A snapshot taken within the last loop_wait cannot be told from current data (docs/guarantees.md), hence the wait.
+		{begin: "take a snapshot of X; wait 3s; kill node of X; put the snapshot of X back", end: "start agent of X", hard: true, first: true},
+		{begin: "tag X with nosync", end: "take the tag nosync from X"},
+		{begin: "tag X with nofailover", end: "take the tag nofailover from X"},
+		// These changes are undone after the script, because its header names the same settings.
+		{begin: "ask to set synchronous_mode=quorum", noTarget: true, sync: true},
+		{begin: "ask to set synchronous_mode=true", noTarget: true, sync: true},
+		{begin: "ask to set synchronous_node_count=2", noTarget: true, sync: true, setting: "synchronous_node_count=1"},
 	}
-	if err := judge.SelfTest(); err != nil {
-		return result, fmt.Errorf("the judge fails its self-test: %w", err)
+}
+
+// randomScript returns a script of up to three overlapping faults. The same seed and number give the same script, if
+// onHosts is the same. Without hosts there are no faults of networks and disks.
+func (o Series) randomScript(number uint64, onHosts bool) string {
+	seed, store, mode, members := o.Seed, o.Store, o.mode(), memberNames(o.Members)
+	rng, synchronous := rand.New(rand.NewPCG(seed, number)), mode != ""
+	g := &scriptBuilder{rng: rng, members: members, free: slices.Clone(members), store: store, synchronous: synchronous, most: "0s"}
+	if synchronous {
+		g.settings = []string{"synchronous_mode=" + mode}
 	}
-	result.TTL, _, _ = o.timings(o.Store)
-	session := NewSession(o.Options)
-	defer func() {
-		err = errors.Join(err, session.Close(false))
-		result.Took = time.Since(result.Began)
-	}()
-	key := labKey{store: o.Store, program: sandbox.Regent, fencing: "keeper", members: o.members(), disks: agentDisks}
-	if o.Store != sandbox.RaftStore {
-		key.servers = 3
+	for range 1 + rng.IntN(3) {
+		g.addRandomFault(onHosts)
 	}
-	if err := session.open(ctx, key); err != nil {
-		return result, err
+	var out strings.Builder
+	settings := ""
+	if len(g.settings) > 0 {
+		settings = "settings  " + strings.Join(g.settings, " ") + "\n"
 	}
-	o.printSkippedFaults(session.lab)
-	unwatched := 0
-	for n := max(o.Gust, 1); ; n++ {
-		if done := n - max(o.Gust, 1); o.Gusts > 0 && done >= o.Gusts || o.For > 0 && time.Since(result.Began) >= o.For {
-			return result, nil
+	fmt.Fprintf(&out, "row       storm\nwhere     everywhere\nscenario  gust %d of storm %d\naction    –\n"+
+		"asserts   never two primaries, and it heals by itself\nmembers   %d\n%sstores    %s\n\n", number, seed, len(members), settings, store)
+	if g.mayBeTwo {
+		fmt.Fprintln(&out, "allow     two primaries")
+	}
+	if g.mayLose && !synchronous {
+		fmt.Fprintln(&out, "allow     lost rows")
+	}
+	for i, s := range g.began {
+		if i > 0 {
+			fmt.Fprintf(&out, "do        wait %s\n", g.span(0.6))
 		}
-		if err := session.open(ctx, key); err != nil {
-			return result, err
+		g.do(&out, s)
+	}
+	rng.Shuffle(len(g.ends), func(i, j int) { g.ends[i], g.ends[j] = g.ends[j], g.ends[i] })
+	for i, s := range g.ends {
+		limit := 0.6
+		if i == 0 {
+			limit = 2.5 // so that the lease often expires
 		}
-		text := o.randomScript(n, session.lab.lacks)
-		script, err := Parse(fmt.Sprintf("gust-%d", n), text)
-		if err != nil {
-			return result, fmt.Errorf("a gust is no script: %w", err)
+		fmt.Fprintf(&out, "do        wait %s\n", g.span(limit))
+		g.do(&out, s)
+	}
+	fmt.Fprintf(&out, "wait for  the cluster is whole                    within 60s+2ttl\nexpect    two primaries at most %s\n", g.most)
+	return out.String()
+}
+
+// scriptBuilder collects the faults of one random script.
+type scriptBuilder struct {
+	rng         *rand.Rand
+	store       sandbox.StoreKind
+	members     []string
+	free        []string // members that no fault has hit yet
+	storeHit    bool     // the store was hit already
+	closed      bool     // nothing may follow
+	began, ends []string
+	settings    []string
+	most        string // the longest allowed time with two primaries
+	synchronous bool
+
+	mayLose, mayBeTwo bool
+}
+
+// do writes the steps that begin or end a fault.
+func (g *scriptBuilder) do(out *strings.Builder, steps string) {
+	for s := range strings.SplitSeq(steps, "; ") {
+		fmt.Fprintf(out, "do        %s\n", s)
+	}
+}
+
+// fits reports whether the fault may come next, regardless of its target.
+func (g *scriptBuilder) fits(s stormFault, onHosts bool) bool {
+	return (onHosts || !s.onHosts) && (s.store == "" || s.store == g.store) &&
+		!(s.first && len(g.began) > 0) && !(s.promotes && g.synchronous) && (!s.sync || g.synchronous) && !g.closed
+}
+
+// addRandomFault adds a fault, if one fits the remaining targets.
+func (g *scriptBuilder) addRandomFault(onHosts bool) {
+	all := stormFaults()
+	for _, i := range g.rng.Perm(len(all)) {
+		s := all[i]
+		if !g.fits(s, onHosts) {
+			continue
 		}
-		r := session.play(ctx, pair{script, key})
-		if ctx.Err() != nil {
-			return result, fmt.Errorf("interrupted: %w", context.Cause(ctx))
+		if s.noTarget {
+			g.add(s, "", "")
+			return
 		}
-		r.line(o.Out)
-		for _, s := range script.Steps {
-			if s.Kind == Do {
-				chaos.Printf(o.Out, "         %s\n", s.Text)
+		if s.ofStore {
+			// The embedded store runs in the agents, so it cannot be hit together with a member.
+			if g.storeHit || g.store == sandbox.RaftStore && len(g.free) < len(g.members) {
+				continue
+			}
+			g.storeHit = true
+			if g.store == sandbox.RaftStore {
+				g.closed = true
+			}
+			g.add(s, "", "")
+			return
+		}
+		var fit []string
+		for _, m := range g.free {
+			if m == "primary" && !s.standby || m != "primary" && !s.ofPrimary {
+				fit = append(fit, m)
 			}
 		}
-		result.Results = append(result.Results, r)
-		switch r.Outcome {
-		case Broken:
-			result.Script = text
-			return result, keepScript(r.Folder, text)
-		case NotRun:
-			if unwatched++; unwatched > maxUnwatched {
-				return result, fmt.Errorf("this host is too busy to watch: %v", r.Why)
-			}
+		if len(fit) == 0 {
+			continue
 		}
-	}
-}
-
-func (o StormOptions) members() int { return cmp.Or(o.Members, usualMembers) }
-
-// mode returns the value of synchronous_mode, or "" if it is off.
-func (o StormOptions) mode() string {
-	switch {
-	case o.Quorum:
-		return "quorum"
-	case o.Sync:
-		return "true"
-	default:
-		return ""
-	}
-}
-
-// printSkippedFaults says so if this lab cannot inject network faults.
-func (o StormOptions) printSkippedFaults(l *lab) {
-	if err := l.lacks(Cables); err != nil {
-		chaos.Printf(o.Out, "no cables are cut in this storm: %v\n", err)
-	}
-}
-
-// GustFile is the file in the cluster's directory in which a storm saves the script that failed.
-const GustFile = "gust.txt"
-
-func keepScript(dir, text string) error {
-	if dir == "" {
-		return nil
-	}
-	if err := os.WriteFile(filepath.Join(dir, GustFile), []byte(text), 0o644); err != nil {
-		return fmt.Errorf("keep the gust's script: %w", err)
-	}
-	return nil
-}
-
-// Text prints the summary.
-func (r StormResult) Text(w io.Writer) {
-	kept := slices.DeleteFunc(slices.Clone(r.Results), func(x Result) bool { return x.Outcome != Kept })
-	if len(kept) == 0 {
-		chaos.Printf(w, "\nno gust was judged in %s\n", short(r.Took))
+		x := fit[g.rng.IntN(len(fit))]
+		others := slices.DeleteFunc(slices.Clone(g.members), func(m string) bool { return m == x })
+		g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == x })
+		if strings.HasPrefix(s.begin, "ask for a switchover") {
+			// The primary may change, so no later fault may target a member by that name.
+			g.free = slices.DeleteFunc(g.free, func(m string) bool { return m == "primary" })
+		}
+		g.closed = s.alone
+		g.add(s, x, others[g.rng.IntN(len(others))])
 		return
 	}
-	var outages []time.Duration
-	var streaming, window time.Duration
-	lost, takeovers, thaws := 0, 0, 0
-	for _, x := range kept {
-		outages = append(outages, x.Outage)
-		streaming, window = max(streaming, x.Streaming), max(window, x.Window)
-		lost, takeovers, thaws = lost+x.Lost, takeovers+x.Takeovers, thaws+x.Pressed
-	}
-	slices.Sort(outages)
-	mode := "asynchronous"
-	if r.Sync {
-		mode = fmt.Sprintf("%s, %d early takeovers", map[bool]string{false: "synchronous", true: "quorum"}[r.Quorum], takeovers)
-	}
-	chaos.Printf(w, "\n%d gusts in %s on %s, %d members, ttl %s, %s, seed %d: %d kept, %d not watched well enough, %d broken\n",
-		len(r.Results),
-		short(r.Took), r.Store,
-		r.Members, r.TTL, mode, r.Seed, len(kept), countOutcome(r.Results, NotRun), countOutcome(r.Results, Broken))
-	chaos.Printf(w, "outage p50 %s, max %s; all streamed after %s at the latest; %d acknowledged rows lost; "+
-		"%d primaries were thawed under a client that had stayed, and went on beside another one for %s at most\n",
-		short(outages[len(outages)/2]), short(outages[len(outages)-1]), short(streaming), lost, thaws, short(window))
-	if r.Script != "" {
-		chaos.Printf(w, "\nThe broken gust:\n\n%s\n", r.Script)
-	}
 }
 
-func countOutcome(results []Result, o Outcome) (n int) {
-	for _, r := range results {
-		if r.Outcome == o {
-			n++
-		}
+func (g *scriptBuilder) add(s stormFault, x, y string) {
+	words := strings.NewReplacer("X", x, "Y", y)
+	g.began = append(g.began, words.Replace(s.begin))
+	if s.end != "" {
+		g.ends = append(g.ends, words.Replace(s.end))
 	}
-	return n
+	if s.setting != "" && !slices.Contains(g.settings, s.setting) {
+		g.settings = append(g.settings, s.setting)
+	}
+	if s.promotes {
+		g.mayBeTwo, g.mayLose, g.most = true, true, maxTwoPrimaries.String()
+	}
+	// With two faults at once, any target may have become the primary.
+	g.mayLose = g.mayLose || s.hard && (x == "primary" || x == "") || len(g.began) > 1
+}
+
+// span returns a random SPAN of up to about that many ttls.
+func (g *scriptBuilder) span(leases float64) string {
+	return fmt.Sprintf("%.2fttl", 0.01+g.rng.Float64()*leases)
 }

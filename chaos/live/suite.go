@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
-	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -20,15 +19,13 @@ import (
 type Options struct {
 	// Dir is the parent of the clusters' directories. Its path must be short.
 	Dir string
-	// Bin is the directory of regent and regent-keeper, and PGBin that of PostgreSQL's binaries.
+	// Bin is the directory of regent, regent-keeper and the stores' servers, and PGBin that of PostgreSQL's binaries.
 	Bin, PGBin string
-	// Programs maps each kind of store to its server binary.
-	Programs map[sandbox.StoreKind]string
-	// Row, Fencing and Stores filter the scripts. Empty means all. Row may be a comma-separated list.
-	Row, Fencing string
-	Stores       []sandbox.StoreKind
-	// Only, if set, is a further filter on scripts and stores.
-	Only func(*Script, sandbox.StoreKind) bool
+	// Row and Stores filter the scripts. Empty means all. Row may be a comma-separated list.
+	Row    string
+	Stores []sandbox.StoreKind
+	// Only, if set, is a further filter on scripts.
+	Only func(*Script) bool
 	// Sites plays the scripts for clusters with sites instead of the others. Row can name them without it.
 	Sites bool
 	// Disturbances plays the scripts in which nothing must happen instead. Row can name them without it.
@@ -37,11 +34,7 @@ type Options struct {
 	Agents []sandbox.Program
 	// Script is replayed instead of those of the suite.
 	Script *Script
-	// Rotate plays every sixth row, each on one store. Rotation and the row's index choose the rows and stores. Each
-	// rotation uses all stores. Later rotations cover the other rows, and then the other stores of each row.
-	Rotate   bool
-	Rotation int
-	// Pace selects the timings. With Beside, both Regent and Patroni play each row on etcd. Patroni is the path of its
+	// Pace selects the timings. With Beside, both Regent and Patroni play each row. Patroni is the path of its
 	// executable.
 	Pace    Pace
 	Patroni string
@@ -66,10 +59,6 @@ type Options struct {
 	CleanPages bool
 	// Profile, when set, puts every cluster on the production profile with these sizes.
 	Profile *production.Sizes
-	// Earlier is the report of an earlier run. Its passed rows are reused, and only the others are played.
-	Earlier *Report
-	// Budget limits the whole run. Rows that have not begun by then fail. Zero means no limit.
-	Budget time.Duration
 	// Keep keeps every cluster's directory. By default only those with a failed row are kept.
 	Keep bool
 	// Out receives a line for each row.
@@ -90,13 +79,17 @@ type Report struct {
 	Began   time.Time     `json:"began"`
 	Took    time.Duration `json:"took"`
 	Machine chaos.Machine `json:"machine"`
-	Rotated bool          `json:"one_store_a_row"`
-	Pace    Pace          `json:"pace,omitempty"`
-	Sites   bool          `json:"sites,omitempty"`
+
+	Pace  Pace `json:"pace,omitempty"`
+	Sites bool `json:"sites,omitempty"`
 	// Profile holds the sizes of the production profile, or nil for an empty database.
 	Profile *production.Sizes `json:"profile,omitempty"`
-	// Again counts the rows that were played because an earlier run had no passing result for them.
-	Again   int      `json:"again,omitempty"`
+	// Patroni names the release that Regent was compared with.
+	Patroni string `json:"patroni,omitempty"`
+	// Unwatched counts the random scripts that were played again, because the host was too busy to watch them.
+	Unwatched int `json:"unwatched,omitempty"`
+	// Usage is what the agents of a soak have used.
+	Usage   []Usage  `json:"usage,omitempty"`
 	Results []Result `json:"results"`
 }
 
@@ -111,115 +104,56 @@ type pair struct {
 	key    labKey
 }
 
-// share is the order in which the stores take turns in rotations. Stores with longer leases get fewer turns.
-var share = []sandbox.StoreKind{
-	sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore,
-	sandbox.Etcd3Store, sandbox.RaftStore, sandbox.RaftStore, sandbox.Etcd3Store, sandbox.RaftStore, sandbox.ConsulStore,
-}
-
 // plan lists the pairs to play, ordered so that those that can share a cluster are adjacent.
-func (o Options) plan(scripts []*Script) []pair {
-	out := o.chosen(scripts)
+func (o Options) plan(scripts []*Script) (pairs []pair) {
+	rows, agents := strings.Split(o.Row, ","), o.Agents
 	if o.Pace == Beside {
-		out = o.both(scripts)
-	} else if len(o.Agents) > 0 {
-		out = o.byEachAgent(out)
+		agents = []sandbox.Program{sandbox.Regent, sandbox.Patroni}
+	} else if agents == nil {
+		agents = []sandbox.Program{sandbox.Regent}
 	}
-	order := func(p pair) int { // the most common kind of cluster comes first
-		at := 16 * slices.Index(allStores(), p.key.store)
-		if p.key.program == sandbox.Patroni {
-			at += 16 * len(allStores())
-		}
-		if p.key.fencing != "keeper" {
-			at++
-		}
-		if p.key.servers > 1 {
-			at += 2
-		}
-		return at + 4*int(p.key.disks)
-	}
-	slices.SortStableFunc(out, func(a, b pair) int { return cmp.Or(cmp.Compare(a.key.layout, b.key.layout), order(a)-order(b)) })
-	return out
-}
-
-// Turns is how many rotations in a row replay every row once.
-const Turns = 6
-
-// chosen lists the rows with their stores.
-func (o Options) chosen(scripts []*Script) []pair {
-	var out []pair
-	rows := strings.Split(o.Row, ",")
-	for i, s := range scripts {
-		if o.Row != "" && !slices.Contains(rows, s.Row) && !slices.Contains(rows, s.Name) || o.Fencing != "" && o.Fencing != s.Fencing {
+	for _, s := range scripts {
+		if o.Row != "" && !slices.Contains(rows, s.Row) && !slices.Contains(rows, s.Name) || o.Pace == Beside && !s.common() {
 			continue
 		}
-		stores := o.storesOf(s)
-		if o.Rotate && (i+o.Rotation)%Turns != 0 {
-			continue // another rotation has it
-		}
-		if o.Rotate {
-			turn := share[(i+o.Rotation)%len(share)]
-			if !slices.Contains(stores, turn) {
-				turn = stores[(i+o.Rotation)%len(stores)]
-			}
-			stores = []sandbox.StoreKind{turn}
+		stores := o.Stores
+		if len(stores) == 0 {
+			stores = s.Stores
 		}
 		for _, k := range stores {
-			if (len(o.Stores) == 0 || slices.Contains(o.Stores, k)) && (o.Only == nil || o.Only(s, k)) {
-				out = append(out, pair{s, s.labOn(k)})
+			for _, program := range agents {
+				if s.appliesTo(k) && (o.Pace == Beside || s.playableBy(program, k)) && (o.Only == nil || o.Only(s)) {
+					key := s.labOn(k)
+					key.program = program
+					pairs = append(pairs, pair{s, key})
+				}
 			}
 		}
 	}
-	if o.Rotate && o.Row == "" && len(o.Stores) == 0 {
-		coverAllStores(out)
-	}
-	return out
-}
-
-// coverAllStores gives each store that has no row in this rotation one row of the embedded store, which has the most.
-func coverAllStores(pairs []pair) {
-	for _, k := range sandbox.StoreKinds() {
-		i := slices.IndexFunc(pairs, func(p pair) bool { return p.key.store == sandbox.RaftStore && slices.Contains(p.script.Stores, k) })
-		if i >= 0 && !slices.ContainsFunc(pairs, func(p pair) bool { return p.key.store == k }) {
-			pairs[i].key = pairs[i].script.labOn(k)
-		}
-	}
+	// The most common kind of cluster comes first.
+	slices.SortStableFunc(pairs, func(x, y pair) int {
+		a, b := x.key, y.key
+		return cmp.Or(cmp.Compare(a.layout, b.layout), cmp.Compare(b.program, a.program),
+			slices.Index(allStores(), a.store)-slices.Index(allStores(), b.store),
+			cmp.Compare(a.disks, b.disks), a.servers-b.servers, cmp.Compare(a.fencing, b.fencing))
+	})
+	return pairs
 }
 
 // Run plays the chosen rows. The report has one result for each of them. Failed rows are not an error. The error
 // reports a failed self-test of the judge, an invalid script, an empty selection or a failed cleanup.
 func Run(ctx context.Context, o Options) (Report, error) {
-	report := Report{Began: time.Now(), Rotated: o.Rotate, Pace: o.Pace, Sites: o.Sites, Profile: o.Profile}
-	if err := judge.SelfTest(); err != nil {
-		return report, fmt.Errorf("the judge fails its self-test: %w", err)
-	}
-	scripts, err := o.scripts()
-	if err != nil {
-		return report, err
-	}
-	pairs := o.plan(inEachLayout(scripts))
-	if len(pairs) == 0 {
-		return report, fmt.Errorf("no script is chosen by row %q, fencing %q and stores %v", o.Row, o.Fencing, o.Stores)
-	}
-	session := NewSession(o)
-	for _, p := range pairs {
-		if kept, ok := o.kept(p); ok {
-			report.Results = append(report.Results, kept)
-			continue
+	return o.record(ctx, func(r *recorder) error {
+		scripts, err := o.scripts()
+		pairs := o.plan(inEachLayout(scripts))
+		if err != nil || len(pairs) == 0 {
+			return cmp.Or(err, fmt.Errorf("no script is chosen by row %q and stores %v", o.Row, o.Stores))
 		}
-		if o.Earlier != nil {
-			report.Again++
+		for _, p := range pairs {
+			r.play(ctx, p)
 		}
-		result := session.notRun(p, fmt.Sprintf("there was no time left of %s", o.Budget))
-		if o.Budget <= 0 || time.Since(report.Began) <= o.Budget {
-			result = session.play(ctx, p)
-		}
-		report.Results = append(report.Results, result)
-		result.line(o.Out)
-	}
-	err = session.Close(false)
-	report.Took = time.Since(report.Began)
-	return report, err
+		return nil
+	})
 }
 
 // scripts returns the scripts from which the rows are chosen.
@@ -244,18 +178,4 @@ func (o Options) scripts() ([]*Script, error) {
 		return slices.Concat(scripts, more), err
 	}
 	return scripts, err
-}
-
-// kept returns the earlier run's result for a row, if the row passed.
-func (o Options) kept(p pair) (Result, bool) {
-	if o.Earlier == nil {
-		return Result{}, false
-	}
-	i := slices.IndexFunc(o.Earlier.Results, func(x Result) bool {
-		return x.Script == p.script.Name && x.Store == p.key.store && x.Program == p.key.program && x.Outcome == Kept
-	})
-	if i < 0 {
-		return Result{}, false
-	}
-	return o.Earlier.Results[i], true
 }

@@ -55,7 +55,7 @@ func replayOn(t *testing.T, k sandbox.StoreKind) {
 		}
 	}
 	o.Stores = []sandbox.StoreKind{k}
-	o.Only = func(s *Script, _ sandbox.StoreKind) bool { return slices.Contains(names, s.Name) }
+	o.Only = func(s *Script) bool { return slices.Contains(names, s.Name) }
 	replayAll(t, o, len(names))
 }
 

@@ -42,7 +42,7 @@ func (t Told) understates(writer time.Duration) bool {
 // compareOutage returns Regent's own figure for the writer's longest outage, and fails a row of the table if that is much shorter.
 // That counts as a missed deadline, because a busy host holds the writer up too.
 func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
-	if r.key.program == sandbox.Patroni {
+	if r.key.program == sandbox.Patroni || r.key.quiet {
 		return nil
 	}
 	gap := e.Writes.LongestGap(e.From, e.To)

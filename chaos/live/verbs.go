@@ -186,7 +186,7 @@ func argument(word string) *Argument { return arguments()[word] }
 func Verbs() []Verb {
 	return slices.Concat(processVerbs(), dataVerbs(), trapVerbs(), operatorVerbs(), hostVerbs(), conditionVerbs(), reportVerbs(),
 		productionVerbs(), siteVerbs(), disturbanceVerbs(), linkVerbs(), calmVerbs(), healthVerbs(), kubernetesVerbs(),
-		serviceVerbs(), applicationVerbs(), figureVerbs())
+		serviceVerbs(), applicationVerbs(), walkVerbs(), figureVerbs())
 }
 
 // match finds the verb of a line, with its arguments in order.

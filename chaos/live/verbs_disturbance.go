@@ -187,7 +187,7 @@ func lockCatalog(c call) error {
 		<-done
 		return nil
 	})
-	return c.await(c.ctx, func(ctx context.Context) error {
+	return await(c.ctx, func(ctx context.Context) error {
 		var waits bool
 		err := reader.QueryRow(ctx, "SELECT cardinality(pg_blocking_pids($1)) > 0", vacuum.PgConn().PID()).Scan(&waits)
 		if err == nil && !waits {

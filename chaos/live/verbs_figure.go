@@ -75,7 +75,7 @@ func (s *Script) needs() []Need {
 // labOn returns the kind of cluster that the script needs on that store.
 func (s *Script) labOn(k sandbox.StoreKind) labKey {
 	key := labKey{store: k, program: sandbox.Regent, fencing: s.Fencing, members: s.Members, disks: s.disks(), layout: s.layout()}
-	key.volumes = slices.Contains(s.needs(), Volumes)
+	key.volumes, key.quiet = slices.Contains(s.needs(), Volumes), slices.Contains(s.needs(), quiet)
 	key.names, key.tls = slices.Contains(s.needs(), Names), s.TLS || slices.Contains(s.needs(), TLS)
 	key.sync = s.disturbs() && slices.Contains(s.Settings, synchronous)
 	key.longLease = slices.Contains(s.Settings, "regent.takeover_in_failsafe=true")

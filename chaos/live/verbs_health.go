@@ -147,7 +147,7 @@ func (r *run) checkNoFalseProblems(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, limit+r.o.grace)
 	defer cancel()
 	var last error
-	err := r.await(ctx, func(ctx context.Context) error {
+	err := await(ctx, func(ctx context.Context) error {
 		all, err := r.assessments(ctx)
 		for n, a := range all {
 			untrue := slices.ContainsFunc(a.Problems, func(p health.Problem) bool {

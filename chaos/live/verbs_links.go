@@ -59,7 +59,7 @@ func cutFromEachServer(c call) error {
 
 func letLeadRaft(c call) error {
 	const election = 1500 * time.Millisecond
-	return c.await(c.ctx, func(ctx context.Context) error {
+	return await(c.ctx, func(ctx context.Context) error {
 		leader, err := c.Cluster.RaftLeaderName(ctx)
 		if err != nil || leader == c.node.Name() {
 			return err
@@ -91,7 +91,7 @@ func runReport(c call) error {
 	if err != nil {
 		return err
 	}
-	return c.await(c.ctx, func(ctx context.Context) error {
+	return await(c.ctx, func(ctx context.Context) error {
 		var waits bool
 		err := query(ctx, c.node, "SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock')", &waits)
 		if err == nil && !waits {

@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -25,9 +26,9 @@ func TestTheComparisonOnKubernetesFillsItsTable(t *testing.T) {
 		sandbox.EndpointsStore:  {"idle", `writes to other objects in each loop_wait: [0-9.]+<br>writes to pods in each loop_wait: [0-9]`},
 	} {
 		t.Run(c.only, func(t *testing.T) {
-			cmd := exec.Command(pgtest.Binary(t, "regent-chaos"), "compare", "--store", string(kind), "--server", pgtest.Binary(t, "etcd"),
+			cmd := exec.Command(pgtest.Binary(t, "regent-chaos"), "compare", "--store", string(kind),
 				"--agent", "regent", "--runs", "1", "--only", c.only)
-			cmd.Env = append(os.Environ(), "TMPDIR="+pgtest.SocketDir(t))
+			cmd.Env = append(os.Environ(), "TMPDIR="+pgtest.SocketDir(t), "PATH="+filepath.Dir(pgtest.Binary(t, "etcd"))+":"+os.Getenv("PATH"))
 			if out, err := cmd.CombinedOutput(); err != nil || !regexp.MustCompile(c.want).Match(out) {
 				t.Errorf("ended with %v, want a match of %s:\n%s", err, c.want, out)
 			}

@@ -4,20 +4,22 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/base/buildinfo"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
@@ -48,8 +50,8 @@ func run(ctx context.Context) int {
 		Use: "regent-chaos", Short: "Inject faults into throwaway clusters, check the guarantees and measure outages",
 		Version: version, SilenceErrors: true, SilenceUsage: true,
 	}
-	root.AddCommand(benchCommand("bench", "Measure the outage and the loss of every kind of failover", sandbox.RaftStore),
-		benchCommand("compare", "Compare Patroni and Regent under the same faults", sandbox.Etcd3Store),
+	root.AddCommand(benchCommand("bench", "Measure the outage and the loss of every kind of failover", "raft"),
+		benchCommand("compare", "Compare Patroni and Regent under the same faults", "etcd3"),
 		soakCommand(), liveCommand(), rowCommand(), stormCommand(), walkCommand(),
 		figuresCommand(), disturbCommand(), &cobra.Command{
 			Use: "scenarios", Short: "Print the vocabulary of scenario scripts", Args: cobra.NoArgs,
@@ -69,67 +71,140 @@ func run(ctx context.Context) int {
 	return 0
 }
 
-// inBase runs body in a sandbox. The binary runs twice (see sandbox.Enter). The second run has the Base and calls body.
-// The first run waits for it and cleans up.
-func inBase(p place, outputs map[string]func([]byte) error, body func(*sandbox.Base) error) error {
-	if p.programs == "" {
-		self, err := os.Executable()
-		if err != nil {
-			return fmt.Errorf("find the running program: %w", err)
+// place holds the flags that the commands share, and says how their sandbox is set up.
+type place struct {
+	stores           []string
+	keep             bool
+	profile, patroni string
+	report, json     string
+
+	// also are further files to copy into the sandbox. The others are those of sandbox.BaseOptions.
+	also    []string
+	outputs map[string]func([]byte) error
+	inside  func() (inside bool, code int, err error)
+	beside  func(base string, user procs.Account) (stop func(), err error)
+}
+
+// addFlags adds the flags of all commands but figures. The stores are the default of --store.
+func (p *place) addFlags(cmd *cobra.Command, stores ...string) {
+	cmd.Flags().StringSliceVar(&p.stores, "store", stores,
+		"raft, etcd3, consul, kubernetes or kubernetes-endpoints; the servers are those in PATH, or what scripts/*-server.sh have built")
+	cmd.Flags().StringVar(&p.profile, "profile", "", production.Usage)
+	cmd.Flags().BoolVar(&p.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
+	cmd.Flags().StringVar(&p.report, "report", "", "write the table as Markdown to this `file`; FILE#NAME replaces only the section NAME")
+}
+
+// The names of the results in the sandbox's base.
+const reportFile, jsonFile = "report.md", "results.json"
+
+// enter runs body in a sandbox. The binary runs twice (see sandbox.Enter). The first run finds the files that the second needs,
+// waits for it, brings its results out and cleans up.
+func (p *place) enter(body func(live.Options) error) (err error) {
+	o := live.Options{Keep: p.keep, Out: os.Stdout}
+	for _, name := range p.stores {
+		kind := sandbox.StoreKind(name)
+		if !slices.Contains(sandbox.StoreKinds(), kind) && !kind.OnKubernetes() {
+			return fmt.Errorf("--store %s: the stores are %v and %v", name, sandbox.StoreKinds(), sandbox.KubernetesKinds())
 		}
-		p.programs = filepath.Dir(self)
+		o.Stores = append(o.Stores, kind)
+	}
+	if o.Profile, err = production.Parse(p.profile); err != nil {
+		return err
+	}
+	if p.patroni != "" {
+		if o.Patroni, err = exec.LookPath(p.patroni); err != nil {
+			return fmt.Errorf("find Patroni: %w; install it (Debian: apt-get install patroni python3-etcd python3-consul)", err)
+		}
+	}
+	self, err := os.Executable()
+	if err == nil && !sandbox.Entered() {
+		err = p.prepare(o.Stores)
+	}
+	if err != nil {
+		return err
 	}
 	base, code, err := sandbox.Enter(sandbox.BaseOptions{
-		Programs: p.programs, Also: p.also, Keep: p.keep, Outputs: outputs, Inside: p.inside, Beside: p.beside, In: os.Stdin, Out: os.Stdout,
-		Err: os.Stderr,
+		Programs: filepath.Dir(self), Also: p.also, Keep: p.keep, Outputs: p.outputs, Inside: p.inside, Beside: p.beside,
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr,
 	})
-	switch {
-	case err != nil:
-		return err
-	case base != nil:
-		err := body(base)
-		if errors.Is(err, chaos.ErrViolation) {
-			err = errors.Join(err, base.KeepFolder())
+	if base == nil || err != nil {
+		if err == nil && code != 0 {
+			return exitError(code)
 		}
-		return errors.Join(err, base.Leave())
-	case code != 0:
-		return exitError(code)
-	default:
-		return nil
+		return err
 	}
-}
-
-// place says which binaries the sandbox uses and how it is set up.
-type place struct {
-	programs string
-	also     []string // further files to copy into the sandbox
-	keep     bool
-	inside   func() (inside bool, code int, err error) // see sandbox.BaseOptions
-	beside   func(base string, user procs.Account) (stop func(), err error)
-}
-
-// timings are the cluster's.
-type timings struct{ ttl, loopWait, retryTimeout time.Duration }
-
-// flags adds the flags for binaries and timings.
-func flags(cmd *cobra.Command, t *timings, p *place) {
-	cmd.Flags().StringVar(&p.programs, "programs", "", "directory of regent and regent-keeper (default: that of this binary)")
-	cmd.Flags().BoolVar(&p.keep, "keep", false, "keep the clusters' directories, even if nothing fails")
-	cmd.Flags().DurationVar(&t.ttl, "ttl", 2*time.Second, "the leader lease")
-	cmd.Flags().DurationVar(&t.loopWait, "loop-wait", time.Second, "the cluster's loop_wait")
-	cmd.Flags().DurationVar(&t.retryTimeout, "retry-timeout", time.Second, "the cluster's retry_timeout")
-}
-
-// options returns the options for clusters in the sandbox's base.
-func options(b *sandbox.Base, t timings, p place) live.Options {
-	return live.Options{
-		Dir: b.Dir, Bin: b.Bin, PGBin: b.PGBin, Keep: p.keep, TTL: t.ttl, LoopWait: t.loopWait, RetryTimeout: t.retryTimeout, Out: os.Stdout,
+	o.Dir, o.Bin, o.PGBin = base.Dir, base.Bin, base.PGBin
+	if err = body(o); errors.Is(err, chaos.ErrViolation) {
+		err = errors.Join(err, base.KeepFolder())
 	}
+	return errors.Join(err, base.Leave())
+}
+
+// prepare finds the stores' servers, and checks now that the report can be written, so that this does not fail after an hour.
+func (p *place) prepare(stores []sandbox.StoreKind) (err error) {
+	for _, kind := range stores {
+		server, err := sandbox.FindStore(kind, "")
+		if err != nil {
+			return err
+		}
+		if server != "" {
+			p.also = append(p.also, server)
+		}
+	}
+	if p.outputs == nil {
+		p.outputs = map[string]func([]byte) error{}
+	}
+	if p.json != "" {
+		p.outputs[jsonFile] = func(text []byte) error { return os.WriteFile(p.json, text, 0o644) }
+	}
+	if p.report != "" {
+		page := newPage(p.report)
+		p.outputs[reportFile] = page.write
+		_, err = page.with(nil)
+	}
+	return err
+}
+
+// copyOf returns the path at which this run can read a file of the caller, and has the first run copy that file into the sandbox.
+func (p *place) copyOf(file string) string {
+	if self, err := os.Executable(); err == nil && sandbox.Entered() {
+		return filepath.Join(filepath.Dir(self), filepath.Base(file))
+	}
+	p.also = append(p.also, file)
+	return file
+}
+
+func readJSON(file string, into any) error {
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = json.Unmarshal(text, into)
+	}
+	if err != nil {
+		return fmt.Errorf("read the results: %w", err)
+	}
+	return nil
+}
+
+func writeJSON(file string, results any) error {
+	text, err := json.MarshalIndent(results, "", " ")
+	if err != nil {
+		return fmt.Errorf("encode the results: %w", err)
+	}
+	return os.WriteFile(file, append(text, '\n'), 0o644)
 }
 
 // thisMachine must be called before the run, whose own load it would report otherwise.
-func thisMachine(ctx context.Context, b *sandbox.Base) chaos.Machine {
-	return chaos.ThisMachine(programVersion(ctx, filepath.Join(b.PGBin, "postgres")), version)
+func thisMachine(ctx context.Context, o live.Options) chaos.Machine {
+	return chaos.ThisMachine(programVersion(ctx, filepath.Join(o.PGBin, "postgres")), version)
+}
+
+// patroniRelease returns Patroni's name with its version, or "" if it takes no part.
+func patroniRelease(ctx context.Context, o live.Options) string {
+	if o.Patroni == "" {
+		return ""
+	}
+	_, release, _ := strings.Cut(programVersion(ctx, o.Patroni), " ") // it begins with the name of the script
+	return "Patroni " + release
 }
 
 // programVersion returns the output of a binary's --version.

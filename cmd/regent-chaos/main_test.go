@@ -54,12 +54,12 @@ func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != interrupted {
 		t.Errorf("it ended with %v, want exit code %d", err, interrupted)
 	}
-	for _, want := range []string{"rows acknowledged, 0 lost", "ended early: interrupted after "} {
+	for _, want := range []string{"rows acknowledged, 0 lost", "Error: interrupted"} {
 		if !strings.Contains(string(out.all), want) {
 			t.Errorf("the report lacks %q", want)
 		}
 	}
-	if strings.Contains(string(out.all), "kept") {
+	if strings.Contains(string(out.all), "was kept") {
 		t.Error("an interrupt is no violation: nothing should be kept")
 	}
 	left, err := filepath.Glob(filepath.Join(work, "*"))
@@ -84,7 +84,7 @@ type untilCounted struct {
 
 func (u *untilCounted) Write(p []byte) (int, error) {
 	u.all = append(u.all, p...)
-	if text := string(u.all); !u.said && strings.Count(text, "lost 0")-strings.Count(text, "doesn't count") > 1 {
+	if text := string(u.all); !u.said && strings.Contains(text, "\n2. ") {
 		u.said = true
 		close(u.seen)
 	}
@@ -94,7 +94,7 @@ func (u *untilCounted) Write(p []byte) (int, error) {
 func TestFiguresReplaceWhatIsBetweenTheMarksAndNothingElse(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "r.md")
 	figuresBegin := fmt.Sprintf(figuresBegin, "table")
-	putFigures := func(file string, figures []byte) error { return newReport(file+"#table", "").write(figures) }
+	putFigures := func(file string, figures []byte) error { return newPage(file + "#table").write(figures) }
 	write := func(text string) {
 		t.Helper()
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -120,14 +120,5 @@ func TestFiguresReplaceWhatIsBetweenTheMarksAndNothingElse(t *testing.T) {
 	write("# By hand, without marks\n")
 	if err := putFigures(file, []byte("x")); err == nil {
 		t.Error("a document without marks was overwritten")
-	}
-}
-
-func TestABrokenGustIsPlayedAgainByWhatIsPrinted(t *testing.T) {
-	f := stormFlags{store: "etcd3", sync: true, seed: 7}
-	f.servers, f.programs = []string{"etcd3=/opt/etcd"}, "bin"
-	want := "regent-chaos storm --store etcd3 --sync --server etcd3=/opt/etcd --programs bin --seed 7 --gust 3 --gusts 1"
-	if got := f.repeat(3); got != want {
-		t.Errorf("%s\nwant %s", got, want)
 	}
 }

@@ -236,6 +236,13 @@ func (n *Node) PowerOff() {
 	n.on = false
 }
 
+// On reports whether the agent should be running.
+func (n *Node) On() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.on
+}
+
 // Runs counts the agent's starts, and tells how the run before the present one ended.
 func (n *Node) Runs() (starts int, lastExit string) {
 	n.mu.Lock()

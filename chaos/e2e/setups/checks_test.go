@@ -244,7 +244,6 @@ func (s *story) checkClients(step string, from time.Duration) time.Duration {
 
 func (s *story) checkJournals() {
 	if *patroni == "" {
-		_, err := arena.ReplayJournals(s.Ctx, s.Cluster)
-		s.Must(err)
+		s.Must(arena.ReplayJournals(s.Ctx, s.Cluster))
 	}
 }

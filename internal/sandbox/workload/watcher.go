@@ -25,6 +25,9 @@ type Target struct{ Name, DSN string }
 // The watcher cannot see a second primary that exists for less than Every. Its observations are exact to one round
 // trip, and the history records that uncertainty.
 type Watcher struct {
+	// ReadOnly, if set before Run, leaves out the writes. They would change which member has the most WAL.
+	ReadOnly bool
+
 	targets []Target
 	origin  time.Time
 
@@ -149,7 +152,7 @@ func (w *Watcher) ask(ctx context.Context, conn *pgx.Conn, node string, number i
 		s.Role = history.Primary
 	}
 	w.see(s)
-	if recovering || !w.worthWriting(node, *wrote) {
+	if recovering || w.ReadOnly || !w.worthWriting(node, *wrote) {
 		return true
 	}
 	s.Sent = time.Since(w.origin)

@@ -98,7 +98,7 @@ const createTable = `CREATE TABLE IF NOT EXISTS %s (
 // member takes writes. It returns nil when ctx ended it.
 func (w *Writer) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		conn, err := w.connect(ctx)
+		conn, err := w.connect(ctx, w.cfg.DSN)
 		if err == nil {
 			err = w.insertAll(ctx, conn)
 			hangUp(conn)
@@ -111,10 +111,20 @@ func (w *Writer) Run(ctx context.Context) error {
 	return nil
 }
 
-func (w *Writer) connect(ctx context.Context) (*pgx.Conn, error) {
+// Write inserts one row at dsn, in place of Run. If it succeeds, Last returns that row.
+func (w *Writer) Write(ctx context.Context, dsn string) error {
+	conn, err := w.connect(ctx, dsn)
+	if err != nil {
+		return err
+	}
+	defer hangUp(conn)
+	return w.insert(ctx, conn, nodeAt(conn, w.cfg.Nodes))
+}
+
+func (w *Writer) connect(ctx context.Context, dsn string) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	set, err := pgx.ParseConfig(w.cfg.DSN)
+	set, err := pgx.ParseConfig(dsn)
 	if err != nil {
 		return nil, fmt.Errorf("connect the writer: %w", err)
 	}

@@ -1,16 +1,52 @@
-package soak
+package live
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// kind is a fault in the words of live.Compose. X stands for a random member, S for a standby that can take over, DOWN for a
+// Soak plays one random fault after the other on one cluster, and checks that the agents' use of memory, descriptors and disk stays
+// within a budget. Then it stops the agents and replays their journals. only chooses the faults whose names contain one of these.
+func Soak(ctx context.Context, o Series, only []string) (Report, error) {
+	kinds := soakFaults(o.Store, only)
+	if len(kinds) == 0 {
+		return Report{}, fmt.Errorf("no kind of fault is named like %q", only)
+	}
+	o.OneWriter, o.KeepSettings = true, true
+	if o.TTL == 0 {
+		o.TTL, o.LoopWait, o.RetryTimeout = o.Store.Timings()
+	}
+	return o.record(ctx, func(r *recorder) error {
+		var grown growth
+		err := o.playRandom(ctx, r, o.schedule(kinds), func() { grown.sample(ctx, r.Cluster()) })
+		if r.Usage = grown.usages(); err != nil || r.Cluster() == nil {
+			return err
+		}
+		err = arena.ReplayJournals(ctx, r.Cluster())
+		for _, u := range r.Usage {
+			if !u.OK() {
+				err = errors.Join(err, errors.New(u.String()), grown.trouble)
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("%w: %w", chaos.ErrViolation, err)
+		}
+		return nil
+	})
+}
+
+// soakFault is a fault in the words of Compose. X stands for a random member, S for a standby that can take over, DOWN for a
 // random time, and SIZE for a random amount of memory.
-type kind struct {
+type soakFault struct {
 	name, steps string
 	// loses means that asynchronous replication may lose rows if X is the primary.
 	loses bool
@@ -19,12 +55,11 @@ type kind struct {
 // raftLeadersAgent is a fault only on the embedded store.
 const raftLeadersAgent = "SIGKILL of the raft leader's agent"
 
-// kinds returns the kinds of fault that the options select.
-func (o Options) kinds() []kind {
-	freeze := func(part string, loses bool) kind {
-		return kind{"freeze of the " + part, fmt.Sprintf("freeze %[1]s of X; wait DOWN; thaw %[1]s of X", part), loses}
+func soakFaults(store sandbox.StoreKind, only []string) []soakFault {
+	freeze := func(part string, loses bool) soakFault {
+		return soakFault{"freeze of the " + part, fmt.Sprintf("freeze %[1]s of X; wait DOWN; thaw %[1]s of X", part), loses}
 	}
-	all := []kind{
+	all := []soakFault{
 		{name: "SIGKILL of the agent", steps: "kill agent of X; wait 1s; start agent of X"},
 		{name: "SIGKILL of the keeper", steps: "kill keeper of X"},
 		{name: "SIGKILL of the postmaster", steps: "crash postgres of X"},
@@ -44,33 +79,31 @@ func (o Options) kinds() []kind {
 			steps: "pause the cluster; kill agent of X; expect primary is primary for ttl+1s; start agent of X; " +
 				"wait for X answers 200 at /health within 30s; resume the cluster"},
 	}
-	return slices.DeleteFunc(all, func(k kind) bool {
-		if o.Store.Program() != "" && k.name == raftLeadersAgent {
+	return slices.DeleteFunc(all, func(k soakFault) bool {
+		if store.Program() != "" && k.name == raftLeadersAgent {
 			return true
 		}
-		return len(o.Only) > 0 && !slices.ContainsFunc(o.Only, func(part string) bool { return strings.Contains(k.name, part) })
+		return len(only) > 0 && !slices.ContainsFunc(only, func(part string) bool { return strings.Contains(k.name, part) })
 	})
 }
 
-// fault is a kind with its random choices made.
-type fault struct{ kind, target, steps string }
-
-// schedule returns the faults, one for each call: every kind once in random order, and so on.
-func (o Options) schedule() func() fault {
+// schedule returns the scripts, one for each call: every kind once in random order, and so on.
+func (o Series) schedule(kinds []soakFault) func() (*Script, error) {
 	rng := rand.New(rand.NewPCG(o.Seed, 0))
-	var deck []kind
-	return func() fault {
+	var deck []soakFault
+	return func() (*Script, error) {
 		if len(deck) == 0 {
-			deck = o.kinds()
+			deck = slices.Clone(kinds)
 			rng.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
 		}
 		k := deck[0]
 		deck = deck[1:]
-		return o.draw(k, rng)
+		return Compose(k.name, o.draw(k, rng))
 	}
 }
 
-func (o Options) draw(k kind, rng *rand.Rand) fault {
+// draw returns the steps of a fault, with its random choices made.
+func (o Series) draw(k soakFault, rng *rand.Rand) string {
 	// The primary is hit most, since that is where a fault hurts.
 	target := []string{"primary", "primary", "primary", "primary", "replica", "other"}[rng.IntN(6)]
 	standby := []string{"replica", "other"}[rng.IntN(2)]
@@ -78,17 +111,15 @@ func (o Options) draw(k kind, rng *rand.Rand) fault {
 	if k.loses && target == "primary" {
 		steps = "allow lost rows; " + steps
 	}
-	if o.Sync {
-		steps, standby = "settings synchronous_mode=true; "+steps, "replica"
+	if o.mode() != "" {
+		steps, standby = "settings synchronous_mode="+o.mode()+"; "+steps, "replica"
 	}
 	// Some faults must outlast the lease, but a long lease need not make all of them long.
 	down := 200*time.Millisecond + time.Duration(rng.Float64()*float64(min(4*o.TTL, o.TTL+4*time.Second)))
 	// PostgreSQL would show 1024kB as 1MB. It shows an odd number as it was set.
 	size := fmt.Sprintf("%dkB", 2*rng.IntN(4096)+4097)
 	steps = strings.NewReplacer("X", target, "DOWN", down.Round(time.Millisecond).String(), "SIZE", size, "S", standby).Replace(steps)
-	if !strings.Contains(k.steps, "X") {
-		target = "cluster"
-	}
+
 	// What depends on the lease shows within a ttl and a second. At a ttl of 2 s, the cluster has 30 s to recover.
-	return fault{k.name, target, steps + "; wait ttl+1s; wait for the cluster is whole within 27s"}
+	return steps + "; wait ttl+1s; wait for the cluster is whole within 27s"
 }

@@ -1,6 +1,7 @@
-package soak
+package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,29 +15,31 @@ import (
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// budget is how much of something a node may use.
-type budget struct {
-	name, unit string
-	// most is the limit at any time. growth limits the increase from the median of the soak's first quarter to that of its
-	// last. Medians are used because faults restart agents all the time, and a new agent uses less than a settled one.
-	most, growth float64
+// Usage is how much of something a node may use, and what was used.
+type Usage struct {
+	Name string
+	// Most is the limit at any time. Growth limits the increase from First, the median of the soak's first quarter, to Last, that of
+	// its last. Medians are used because faults restart agents all the time, and a new agent uses less than a settled one.
+	Most, Growth      float64
+	Peak, First, Last float64
+	Samples           int
 }
 
 // budgets returns the limits for one node under load. The agent's RSS includes the mapped pages of the Raft log, so a
 // leak shows in its anonymous memory. The directories have their own size limits, which are above the growth allowed
 // here, because a soak writes less than they can hold.
-func budgets() []budget {
-	return []budget{
-		{"agent, RSS", "MB", 64, 16},
-		{"agent, anonymous memory", "MB", 40, 10},
-		{"agent, descriptors", "", 160, 24},
-		{"agent, threads", "", 40, 12},
-		{"agent, goroutines", "", 250, 40},
-		{"keeper, RSS", "MB", 12, 2},
-		{"keeper, descriptors", "", 64, 8},
-		{"keeper, threads", "", 24, 6},
-		{"journal directory", "MB", 66, 66},
-		{"raft directory", "MB", 64, 32},
+func budgets() []Usage {
+	return []Usage{
+		{Name: "agent, RSS in MB", Most: 64, Growth: 16},
+		{Name: "agent, anonymous memory in MB", Most: 40, Growth: 10},
+		{Name: "agent, descriptors", Most: 160, Growth: 24},
+		{Name: "agent, threads", Most: 40, Growth: 12},
+		{Name: "agent, goroutines", Most: 250, Growth: 40},
+		{Name: "keeper, RSS in MB", Most: 12, Growth: 2},
+		{Name: "keeper, descriptors", Most: 64, Growth: 8},
+		{Name: "keeper, threads", Most: 24, Growth: 6},
+		{Name: "journal directory in MB", Most: 66, Growth: 66},
+		{Name: "raft directory in MB", Most: 64, Growth: 32},
 	}
 }
 
@@ -76,46 +79,42 @@ func (g *growth) sample(ctx context.Context, c *sandbox.Cluster) {
 	}
 }
 
-// Usage is one budget and what was used of it.
-type Usage struct {
-	Name, Unit      string
-	Most, Growth    float64 // the budget
-	Peak            float64
-	First, Last     float64 // medians of the first and the last quarter
-	Samples         int
-	Exceeded, Grown bool
-}
-
-// OK reports whether the budget was measured and not exceeded.
-func (u Usage) OK() bool { return u.Samples > 0 && !u.Exceeded && !u.Grown }
-
 // fewestSamples is the minimum for checking growth, so that each quarter has some samples.
 const fewestSamples = 16
 
-// usages compares the samples with the budgets.
-func (g *growth) usages() []Usage {
-	var out []Usage
-	for _, b := range budgets() {
-		s := g.series[b.name]
-		if len(s) == 0 {
-			out = append(out, Usage{Name: b.name, Unit: b.unit, Most: b.most, Growth: b.growth})
-			continue
-		}
-		quarter := max(1, len(s)/4)
-		u := Usage{
-			Name: b.name, Unit: b.unit, Most: b.most, Growth: b.growth, Samples: len(s),
-			Peak: slices.Max(s), First: median(s[:quarter]), Last: median(s[len(s)-quarter:]),
-		}
-		u.Exceeded = u.Peak > b.most
-		u.Grown = len(s) >= fewestSamples && u.Last-u.First > b.growth
-		out = append(out, u)
-	}
-	return out
+// OK reports whether the budget was measured and not exceeded.
+func (u Usage) OK() bool {
+	return u.Samples > 0 && u.Peak <= u.Most && (u.Samples < fewestSamples || u.Last-u.First <= u.Growth)
 }
 
-func median(s []float64) float64 {
-	sorted := slices.Sorted(slices.Values(s))
-	return sorted[len(sorted)/2]
+// String is for reports.
+func (u Usage) String() string {
+	text := fmt.Sprintf("%s: at most %.1f of %g; grew from %.1f to %.1f, and may by %g; %d samples",
+		u.Name, u.Peak, u.Most, u.First, u.Last, u.Growth, u.Samples)
+	if !u.OK() {
+		text += "; **over budget, or never measured**"
+	}
+	return text
+}
+
+// usages returns the budgets with what the samples show.
+func (g *growth) usages() []Usage {
+	all := budgets()
+	for i := range all {
+		if u, s := &all[i], g.series[all[i].Name]; len(s) > 0 {
+			quarter := max(1, len(s)/4)
+			u.Samples, u.Peak, u.First, u.Last = len(s), slices.Max(s), Median(s[:quarter]), Median(s[len(s)-quarter:])
+		}
+	}
+	return all
+}
+
+// Median is the upper middle value, or zero if there is none.
+func Median[T cmp.Ordered](values []T) (median T) {
+	if len(values) > 0 {
+		median = slices.Sorted(slices.Values(values))[len(values)/2]
+	}
+	return median
 }
 
 // usageOfNode measures what the budgets name.
@@ -130,7 +129,7 @@ func usageOfNode(ctx context.Context, n *sandbox.Node) (map[string]float64, erro
 		if err != nil {
 			return nil, err
 		}
-		out[who+", RSS"], out[who+", anonymous memory"] = rss, anonymous
+		out[who+", RSS in MB"], out[who+", anonymous memory in MB"] = rss, anonymous
 		for what, folder := range map[string]string{"descriptors": "fd", "threads": "task"} {
 			entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/%s", pid, folder))
 			if err != nil {
@@ -150,7 +149,7 @@ func usageOfNode(ctx context.Context, n *sandbox.Node) (map[string]float64, erro
 			out["agent, goroutines"] = s.Value
 		}
 	}
-	for what, dir := range map[string]string{"journal directory": n.JournalDir(), "raft directory": n.RaftDir()} {
+	for what, dir := range map[string]string{"journal directory in MB": n.JournalDir(), "raft directory in MB": n.RaftDir()} {
 		bytes, err := sizeOf(dir)
 		if err != nil {
 			return nil, err

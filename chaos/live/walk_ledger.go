@@ -1,16 +1,22 @@
-package walk
+package live
 
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // ledger records every acknowledged row, which members have it, and every promotion. It does not access a cluster, so
-// its logic can be unit-tested. Times count from the start of the sequence.
+// its logic can be unit-tested. Times are on the history's clock.
+//
+// A loss is avoidable if a member that had the rows was up before another member was promoted without them, or came up
+// while that member was still required to wait. Asynchronous replication allows other losses, which are called given up.
 type ledger struct {
 	// timeout is how long a member that starts without a leader waits for members that may have more WAL.
 	timeout time.Duration
@@ -84,6 +90,11 @@ func (l *ledger) currentTerm(who string) int {
 	return -1
 }
 
+// acknowledged records a row that was written after that step.
+func (l *ledger) acknowledged(a history.Ack, step int) {
+	l.rows[a.Seq] = &row{by: a.Node, step: step, at: a.Acked, storedOn: map[string]bool{a.Node: true}, term: -1, lsn: math.MaxInt64}
+}
+
 // flushed records that a standby has the WAL of a term up to lsn.
 func (l *ledger) flushed(term int, standby string, lsn int64) {
 	for _, r := range l.rows {
@@ -95,15 +106,12 @@ func (l *ledger) flushed(term int, standby string, lsn int64) {
 
 // present records the rows that a primary has at lsn. Every other acknowledged row is lost.
 func (l *ledger) present(term int, ids []int64, lsn int64) {
-	there := make(map[int64]bool, len(ids))
-	for _, id := range ids {
-		there[id] = true
-	}
+
 	who := l.terms[term].who
 	alike := map[string]*loss{}
 	for _, id := range slices.Sorted(maps.Keys(l.rows)) {
 		r := l.rows[id]
-		if there[id] {
+		if slices.Contains(ids, id) {
 			r.storedOn[who] = true
 			if r.term != term {
 				r.term, r.lsn = term, lsn
@@ -160,7 +168,7 @@ func (l *ledger) avoidable(x loss) string {
 	for _, s := range l.starts {
 		if slices.Contains(x.storedOn, s.who) && s.who != g.who && s.at > g.at-g.lag && s.at < since+timeout {
 			return fmt.Sprintf("%s had them and came up %s later, and %s is to wait %s for that",
-				s.who, tenths(max(s.at-g.at, 0)), g.who, timeout)
+				s.who, short(max(s.at-g.at, 0)), g.who, timeout)
 		}
 	}
 	return ""
@@ -170,17 +178,15 @@ func (l *ledger) avoidable(x loss) string {
 func (l *ledger) classifyLosses() (bad, givenUp []string) {
 	for _, x := range l.losses {
 		text := fmt.Sprintf("%d rows lost that %s acknowledged after step %s and %s had; %s was promoted without them at %s",
-			x.rows, x.by, strings.Join(x.steps, " and "), strings.Join(x.storedOn, " and "), x.term.who, tenths(x.term.at))
+			x.rows, x.by, strings.Join(x.steps, " and "), strings.Join(x.storedOn, " and "), x.term.who, short(x.term.at))
 		if why := l.avoidable(x); why != "" {
 			bad = append(bad, text+", though "+why)
 		} else {
-			givenUp = append(givenUp, text+", while nobody who had them was up")
+			givenUp = append(givenUp, "given up: "+text+", while nobody who had them was up")
 		}
 	}
 	return bad, givenUp
 }
-
-func tenths(d time.Duration) time.Duration { return d.Round(100 * time.Millisecond) }
 
 // complete reports whether a member has every row.
 func (l *ledger) complete(who string) bool {
@@ -194,13 +200,10 @@ func (l *ledger) complete(who string) bool {
 
 // without counts the acknowledged rows that are not in ids.
 func (l *ledger) without(ids []int64) int {
-	there := make(map[int64]bool, len(ids))
-	for _, id := range ids {
-		there[id] = true
-	}
+
 	missing := 0
 	for id := range l.rows {
-		if !there[id] {
+		if !slices.Contains(ids, id) {
 			missing++
 		}
 	}

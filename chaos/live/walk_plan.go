@@ -1,6 +1,8 @@
-package walk
+package live
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,59 +11,54 @@ import (
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
-// Stretch is a sequence together with the size of its cluster.
-type Stretch struct {
-	Members  int
-	Sequence Sequence
-}
-
 // stride is how many consecutive sequences of a plan have the same cluster size. Each change of size needs a new
 // cluster.
 const stride = 12
 
-// Plan lists all sensible sequences on a store for clusters of two and three members, or of one size
-// only, always in the same order.
-func Plan(store sandbox.StoreKind, members int) ([]Stretch, error) {
-	texts := map[int][]string{2: forTwoMembers(store), 3: forThreeMembers(store)}
-	left := map[int][]Stretch{}
-	for size, all := range texts {
-		if members != 0 && members != size {
-			continue
+// Walk plays these sequences, or all sensible ones, in the order of the seed. It goes on after a failure, on a new cluster.
+// With part and parts it plays only every partsth sequence, so that each part has some of every kind.
+func Walk(ctx context.Context, o Series, sequences []string, part, parts int) (Report, error) {
+	plan, err := o.walks(sequences)
+	if err != nil {
+		return Report{}, err
+	}
+	if o.Seed != 0 {
+		rand.New(rand.NewPCG(o.Seed, 0)).Shuffle(len(plan), func(i, j int) { plan[i], plan[j] = plan[j], plan[i] })
+	}
+	return o.record(ctx, func(r *recorder) error {
+		for i := part - 1; i < len(plan) && o.goesOn(ctx, r); i += parts {
+			r.play(ctx, pair{plan[i], plan[i].labOn(o.Store)})
 		}
-		for _, text := range all {
-			s, err := Parse(text, size, store)
+		return nil
+	})
+}
+
+// walks returns the scripts of these sequences. Without any it returns all sensible ones, for both sizes unless Members is set.
+func (o Series) walks(sequences []string) (plan []*Script, err error) {
+	left := map[int][]string{2: forTwoMembers(o.Store), 3: forThreeMembers(o.Store)}
+	switch {
+	case o.Members != 0 && left[o.Members] == nil:
+		return nil, fmt.Errorf("a walk has 2 or 3 members, not %d", o.Members)
+	case len(sequences) > 0:
+		left = map[int][]string{cmp.Or(o.Members, 2): sequences}
+	case o.Members != 0:
+		left = map[int][]string{o.Members: left[o.Members]}
+	}
+	for size := 2; len(left[2])+len(left[3]) > 0; size = 5 - size {
+		n := min(stride, len(left[size]))
+		for _, text := range left[size][:n] {
+			if _, err := parseWalk(text, size, o.Store); err != nil {
+				return nil, err
+			}
+			s, err := Compose(fmt.Sprintf("--members %d '%s'", size, text), fmt.Sprintf("members %d; allow lost rows; walk %q within 2h", size, text))
 			if err != nil {
 				return nil, err
 			}
-			left[size] = append(left[size], Stretch{size, s})
+			plan = append(plan, s)
 		}
+		left[size] = left[size][n:]
 	}
-	var out []Stretch
-	for len(left[2])+len(left[3]) > 0 {
-		for size := 2; size <= 3; size++ {
-			n := min(stride, len(left[size]))
-			out = append(out, left[size][:n]...)
-			left[size] = left[size][n:]
-		}
-	}
-	return out, nil
-}
-
-// Slice returns part k of n of a plan, counting from 1. It takes every nth sequence, so that each part has some of
-// every kind.
-func Slice(plan []Stretch, k, n int) []Stretch {
-	var out []Stretch
-	for i, s := range plan {
-		if i%n == k-1 {
-			out = append(out, s)
-		}
-	}
-	return out
-}
-
-// Shuffle puts a plan into another order, the same for the same seed.
-func Shuffle(plan []Stretch, seed uint64) {
-	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(plan), func(i, j int) { plan[i], plan[j] = plan[j], plan[i] })
+	return plan, nil
 }
 
 // forTwoMembers returns the sequences for two members.
@@ -76,8 +73,10 @@ func forTwoMembers(store sandbox.StoreKind) []string {
 	// to go down.
 	for _, ways := range []string{"tt", "KK", "tK", "Kt", "kk"} {
 		for _, mode := range []string{"", "hasty "} {
-			for _, order := range downUpOrders([]string{"A", "B"}) {
-				add("%s%s", mode, formatOrder(order, map[string]string{"A": ways[:1], "B": ways[1:]}))
+			for _, order := range []string{
+				"1:A s:A 2:B s:B", "1:A 2:B s:A s:B", "1:A 2:B s:B s:A", "2:B 1:A s:A s:B", "2:B 1:A s:B s:A", "2:B s:B 1:A s:A",
+			} {
+				add("%s%s", mode, strings.NewReplacer("1", ways[:1], "2", ways[1:]).Replace(order))
 			}
 		}
 	}
@@ -128,21 +127,17 @@ func losses(store sandbox.StoreKind) []string {
 // forThreeMembers returns the sequences for three members.
 func forThreeMembers(store sandbox.StoreKind) []string {
 	var out []string
-	all := []string{"A", "B", "C"}
+	all, orders := []string{"A", "B", "C"}, []string{"ABC", "ACB", "BAC", "BCA", "CAB", "CBA"}
 	// Rolling restarts in every order, with and without hasty.
-	for _, order := range orders(all) {
+	for _, order := range orders {
 		for _, mode := range []string{"", "hasty "} {
-			var steps []string
-			for _, m := range order {
-				steps = append(steps, "t:"+m, "s:"+m)
-			}
-			out = append(out, mode+strings.Join(steps, " "))
+			out = append(out, fmt.Sprintf("%st:%c s:%[2]c t:%c s:%[3]c t:%c s:%[4]c", mode, order[0], order[1], order[2]))
 		}
 	}
 	// All go down, in every order, and come up again, in every order.
-	for _, down := range orders(all) {
-		for _, up := range orders(all) {
-			out = append(out, fmt.Sprintf("t:%s t:%s t:%s s:%s s:%s s:%s", down[0], down[1], down[2], up[0], up[1], up[2]))
+	for _, down := range orders {
+		for _, up := range orders {
+			out = append(out, fmt.Sprintf("t:%c t:%c t:%c s:%c s:%c s:%c", down[0], down[1], down[2], up[0], up[1], up[2]))
 		}
 	}
 	// One member is down, and then the other two go down at once.
@@ -161,61 +156,6 @@ func forThreeMembers(store sandbox.StoreKind) []string {
 	}
 	for _, thing := range losses(store) { // afterwards, all agents are restarted
 		out = append(out, "t:C "+thing+" s:C t:A+B s:A+B", "t:A+B+C "+thing+" s:C s:A+B", thing+" t:A s:A t:B+C s:B+C")
-	}
-	return out
-}
-
-// downUpOrders returns all orders in which each member goes down and later comes up. A member's first mention means
-// down, and its second means up.
-func downUpOrders(members []string) [][]string {
-	var out [][]string
-	var grow func(soFar []string)
-	grow = func(soFar []string) {
-		if len(soFar) == 2*len(members) {
-			out = append(out, slices.Clone(soFar))
-			return
-		}
-		for _, m := range members {
-			mentioned := 0
-			for _, x := range soFar {
-				if x == m {
-					mentioned++
-				}
-			}
-			if mentioned < 2 {
-				grow(append(soFar, m))
-			}
-		}
-	}
-	grow(nil)
-	return out
-}
-
-// formatOrder writes such an order as a sequence. ways holds the step that takes each member down.
-func formatOrder(order []string, ways map[string]string) string {
-	var steps []string
-	down := map[string]bool{}
-	for _, m := range order {
-		way := ways[m]
-		if down[m] {
-			way = "s"
-		}
-		down[m] = true
-		steps = append(steps, way+":"+m)
-	}
-	return strings.Join(steps, " ")
-}
-
-// orders returns all permutations.
-func orders(members []string) [][]string {
-	if len(members) == 0 {
-		return [][]string{nil}
-	}
-	var out [][]string
-	for i, first := range members {
-		for _, rest := range orders(slices.Delete(slices.Clone(members), i, i+1)) {
-			out = append(out, append([]string{first}, rest...))
-		}
 	}
 	return out
 }

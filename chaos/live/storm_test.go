@@ -9,13 +9,13 @@ import (
 
 // Every random script parses and is reproducible, and every fault occurs.
 func TestStormScriptsParseAndUseEveryFault(t *testing.T) {
-	all := func(Need) error { return nil }
+
 	for _, store := range sandbox.StoreKinds() {
 		var told strings.Builder
 		for n := range uint64(300) {
-			o := StormOptions{Seed: 7, Store: store, Sync: n%4 == 0, Quorum: n%4 == 2, Members: []int{3, 3, 5}[n%3]}
-			text := o.randomScript(n, all)
-			if again := o.randomScript(n, all); again != text {
+			o := Series{Seed: 7, Store: store, Sync: n%4 == 0, Quorum: n%4 == 2, Members: []int{3, 3, 5}[n%3]}
+			text := o.randomScript(n, true)
+			if again := o.randomScript(n, true); again != text {
 				t.Fatalf("gust %d is another one the second time:\n%s\n%s", n, text, again)
 			}
 			if _, err := Parse("gust", text); err != nil {
@@ -50,12 +50,7 @@ func TestStormScriptsParseAndUseEveryFault(t *testing.T) {
 
 func TestStormWithoutHostsHasNoNetworkFaults(t *testing.T) {
 	for n := range uint64(200) {
-		text := StormOptions{Seed: 7, Store: sandbox.Etcd3Store}.randomScript(n, func(need Need) error {
-			if need == Cables {
-				return errNoHosts
-			}
-			return nil
-		})
+		text := Series{Seed: 7, Store: sandbox.Etcd3Store, Members: 3}.randomScript(n, false)
 		for _, word := range []string{"cut ", "heal ", "slow "} {
 			if strings.Contains(text, "do        "+word) {
 				t.Fatalf("gust %d:\n%s", n, text)

@@ -1,4 +1,4 @@
-package soak
+package live
 
 import "testing"
 
@@ -21,9 +21,9 @@ func TestGrowthIsJudgedByQuartersAndPeaks(t *testing.T) {
 		{"one peak", flat(40, func(i int) float64 { return map[bool]float64{true: 100, false: 25}[i == 20] }), false, true},
 		{"a leak that is too short to tell from a start", flat(6, func(i int) float64 { return 20 + 5*float64(i) }), false, false},
 	} {
-		g := growth{series: map[string][]float64{"agent, RSS": c.values}}
+		g := growth{series: map[string][]float64{"agent, RSS in MB": c.values}}
 		got := g.usages()
-		if len(got) != len(budgets()) || got[0].Grown != c.grown || got[0].Exceeded != c.exceeded || got[0].OK() == (c.grown || c.exceeded) {
+		if len(got) != len(budgets()) || (got[0].Peak > got[0].Most) != c.exceeded || got[0].OK() == (c.grown || c.exceeded) {
 			t.Errorf("%s: %+v, want grown %v, exceeded %v", c.name, got, c.grown, c.exceeded)
 		}
 		if got[1].OK() {
