@@ -21,19 +21,3 @@ func Seconds(d time.Duration) string {
 	}
 	return fmt.Sprintf("%.1f s", d.Seconds())
 }
-
-// Quantity formats a value with its unit.
-func Quantity(v float64, unit string) string {
-	switch {
-	case unit == "ms" && v >= 10_000:
-		return fmt.Sprintf("%.1f s", v/1000)
-	case unit == "ms":
-		return fmt.Sprintf("%.0f ms", v)
-	case unit == "MB":
-		return fmt.Sprintf("%.1f MB", v)
-	case unit == "":
-		return fmt.Sprintf("%.0f", v)
-	default:
-		return fmt.Sprintf("%.2f %s", v, unit)
-	}
-}

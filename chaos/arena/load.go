@@ -1,3 +1,4 @@
+// Package arena x
 package arena
 
 import (
@@ -7,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -16,13 +18,6 @@ const MinRate = 100
 // steadyAfter is how many acknowledged inserts make a steady writer.
 const steadyAfter = 40
 
-// Servers are what clients connect to: a cluster, or PostgreSQL without agents.
-type Servers interface {
-	DSN() string
-	PortNames() map[int]string
-	Targets() []workload.Target
-}
-
 // Load is a writer that inserts numbered rows, and a watcher that asks every server for its role.
 type Load struct {
 	Writer  *workload.Writer
@@ -30,13 +25,13 @@ type Load struct {
 	// Origin is the moment from which all their times count.
 	Origin time.Time
 
-	servers Servers
+	cluster *sandbox.Cluster
 }
 
 // NewLoad returns clients that have not started. It fills in where the writer connects to; the rest of w is the caller's.
-func NewLoad(s Servers, w workload.WriterConfig) *Load {
-	w.DSN, w.Nodes, w.Origin = s.DSN(), s.PortNames(), time.Now()
-	return &Load{Writer: workload.NewWriter(w), Watcher: workload.NewWatcher(w.Origin, s.Targets()), Origin: w.Origin, servers: s}
+func NewLoad(c *sandbox.Cluster, w workload.WriterConfig) *Load {
+	w.DSN, w.Nodes, w.Origin = c.DSN(), c.PortNames(), time.Now()
+	return &Load{Writer: workload.NewWriter(w), Watcher: workload.NewWatcher(w.Origin, c.Targets()), Origin: w.Origin, cluster: c}
 }
 
 // Now is the time since Origin.
@@ -66,11 +61,11 @@ func (l *Load) Evidence(ctx context.Context, from time.Duration) judge.Evidence 
 	e := judge.Evidence{
 		From: from, To: l.Now(), WatcherSpans: l.Watcher.Spans(), WriterSpans: l.Writer.Spans(), Writes: l.Writer.Log(), MinRate: MinRate,
 	}
-	for _, t := range l.servers.Targets() {
+	for _, t := range l.cluster.Targets() {
 		e.Members = append(e.Members, t.Name)
 	}
 	var err error
-	if e.Present, err = workload.Rows(ctx, l.servers.DSN(), workload.Table); err != nil {
+	if e.Present, err = workload.Rows(ctx, l.cluster.DSN(), workload.Table); err != nil {
 		e.Unread, e.Broken = true, []string{err.Error()}
 	}
 	e.Writes.Next = l.Writer.Log().Next // rows that were written during the read are the writer's too

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -25,7 +25,7 @@ type rig struct {
 
 // cluster is three members on etcd.
 type cluster struct {
-	*arena.Arena
+	*hosts.Site
 	app    *ways.Application // nil without Options.Ways
 	leader *sandbox.Node     // the first one
 }
@@ -36,7 +36,7 @@ func (o rig) with(ctx context.Context, set sandbox.Options, body func(*cluster) 
 	if err != nil {
 		return err
 	}
-	set.Bin, set.PGBin, set.Patroni = o.Bin, o.PGBin, o.Patroni
+	set.Bin, set.PGBin, set.Patroni, set.Keep = o.Bin, o.PGBin, o.Patroni, o.Keep
 	set.TTL, set.LoopWait, set.RetryTimeout = o.Pace.Timings(sandbox.Etcd3Store)
 	c := &cluster{}
 	if len(o.Ways) > 0 {
@@ -44,14 +44,13 @@ func (o rig) with(ctx context.Context, set sandbox.Options, body func(*cluster) 
 			return err
 		}
 	}
-	c.Arena, err = arena.New(ctx, arena.Options{
-		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Server: filepath.Join(o.Bin, "etcd"),
-		Application: true,
+	c.Site, err = hosts.Raise(ctx, hosts.Options{
+		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Application: true,
 	})
-	if err == nil {
-		err = body(c)
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, c.app.Close(), c.Close(o.Keep))
+	return errors.Join(body(c), c.app.Close(), c.Close())
 }
 
 // start returns when the first member leads, all others stream, and that many of them are synchronous.

@@ -28,7 +28,7 @@ func TestTheFaultsOfKubernetesReachAMember(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
-	s, err := Raise(ctx, Options{Dir: filepath.Join(pgtest.SocketDir(t), "bed"), Store: sandbox.EndpointsStore, Program: etcd})
+	s, err := Raise(ctx, Options{Dir: filepath.Join(pgtest.SocketDir(t), "bed"), Store: sandbox.EndpointsStore, Server: etcd})
 	testcluster.Must(t, err)
 	defer func() { testcluster.Must(t, s.Close()) }()
 	k, n := s.Stores.Kubernetes, s.Cluster.Node("n1")

@@ -1,6 +1,7 @@
 package hosts
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,24 +10,35 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Options of a testbed. Zero values mean the defaults.
 type Options struct {
-	// Dir is the testbed's directory, which is made. Its path must be short: sockets lie in it.
+	// Dir is created for the testbed. Its path must be short, because it holds sockets. The production profile gets a directory
+	// beside it, whose name ends in "p".
 	Dir string
-	// Cluster holds the cluster's options. The testbed sets Dir, Store, StoreOf, Hosts and Disks.
+	// Cluster holds the cluster's options, except its directory, store, hosts and disks.
 	Cluster sandbox.Options
-	// Store is the DCS, by default the embedded one. Program is the path of its server binary. Members is the number of
-	// servers, each on its own host, by default 1.
+	// Program is what the members run; Regent by default.
+	Program sandbox.Program
+	// Store is the DCS, by default the embedded one. Server is the path of its binary, by default in Cluster.Bin. Servers is how
+	// many of them run, by default 1.
 	Store   sandbox.StoreKind
-	Program string
-	Members int
-	// Disks are small file systems of their own on each node.
+	Server  string
+	Servers int
+	// Profile puts the cluster on the production profile; nil means an empty database.
+	Profile *production.Sizes
+	// Volumes puts each data directory on a file system that can hang. That excludes hosts, and needs volume.Serve in the parent of Dir.
+	Volumes bool
+
+	// The others need hosts.
+
+	// Disks are small file systems of their own on each node. Room is added to the size of each, in bytes.
 	Disks []sandbox.Disk
-	// Room is added to the size of each of them, in bytes.
-	Room int64
+	Room  int64
 	// Segment adds a shared segment; see Net.Segment.
 	Segment bool
 	// Names makes the members know each other and the store's servers by name; see Net.ServeNames.
@@ -38,81 +50,122 @@ type Options struct {
 // Application is the name of the host for clients.
 const Application = "app"
 
-// Site is a whole testbed, not one data centre: a cluster and the servers of its store, on the hosts n1, n2, …, s1, s2, …
+// Site is a cluster with the servers of its store. If the process is Inside, they are on the hosts n1, n2, …, s1, s2, …
 // Its methods may be called from several goroutines, Close once.
 type Site struct {
-	Net     *Net
-	Cluster *sandbox.Cluster
-	// Stores is nil when the agents are their own store.
-	Stores *sandbox.Stores
-	// NameServers is nil without Options.Names.
-	NameServers *NameServers
+	Cluster     *sandbox.Cluster
+	Net         *Net                // nil if everything runs on this host
+	Stores      *sandbox.Stores     // nil with the embedded store
+	NameServers *NameServers        // nil without Options.Names
+	Profile     *production.Profile // nil with an empty database
+	Volumes     map[*sandbox.Node]*volume.Volume
 
 	dir   string
 	keep  bool
 	disks map[diskOf]*disk
 }
 
-// Raise makes the hosts and the cluster's directories, and starts the store; Cluster.PowerOn starts
-// the rest. The program must be Inside.
-func Raise(ctx context.Context, o Options) (_ *Site, err error) {
-	s := &Site{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}}
-	if s.Net, err = NewNet(); err != nil {
-		return nil, err
-	}
-	if o.Segment {
-		if err := s.Net.Segment(); err != nil {
-			return nil, err
-		}
-	}
+// Raise starts the store, and lays out the cluster, which the caller powers on.
+func Raise(ctx context.Context, o Options) (*Site, error) {
 	if err := os.Mkdir(o.Dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make the testbed's directory: %w", err)
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, s.Close())
+	s := &Site{dir: o.Dir, keep: o.Cluster.Keep, disks: map[diskOf]*disk{}, Volumes: map[*sandbox.Node]*volume.Volume{}}
+	for _, step := range []func(context.Context, *Options) error{s.addHosts, s.addProfile, s.addStore, s.addCluster, s.addLastHosts} {
+		if err := step(ctx, &o); err != nil {
+			return nil, errors.Join(err, s.Close())
 		}
-	}()
-	if s.dir, err = filepath.EvalSymlinks(o.Dir); err != nil {
-		return nil, fmt.Errorf("make the testbed's directory: %w", err)
 	}
+	return s, nil
+}
+
+func (s *Site) addHosts(_ context.Context, o *Options) (err error) {
+	if s.dir, err = filepath.EvalSymlinks(o.Dir); err != nil || !Inside() && !o.Application {
+		o.Disks = nil
+		return err
+	}
+	if o.Volumes {
+		return errors.New("volumes cannot be mounted on hosts")
+	}
+	if s.Net, err = NewNet(); err == nil && o.Segment {
+		err = s.Net.Segment()
+	}
+	o.Cluster.Hosts = func(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
+	return err
+}
+
+func (s *Site) addProfile(ctx context.Context, o *Options) (err error) {
+	if o.Profile == nil {
+		return nil
+	}
+	if s.Profile, err = production.New(ctx, *o.Profile, o.Dir+"p", o.Cluster.PGBin); err == nil {
+		s.Profile.Configure(&o.Cluster)
+		o.Room += 2*o.Profile.Bytes() + 256<<20 // the data and its WAL have to fit on a small disk
+	}
+	return err
+}
+
+func (s *Site) addStore(ctx context.Context, o *Options) (err error) {
+	if o.Store.Program() == "" {
+		return nil
+	}
+	s.Stores, err = sandbox.StartStores(ctx, sandbox.StoreOptions{
+		Kind: o.Store, Program: cmp.Or(o.Server, filepath.Join(o.Cluster.Bin, o.Store.Program())), Dir: filepath.Join(s.dir, "s"),
+		Members: o.Servers, Hosts: o.Cluster.Hosts,
+	})
+	if err == nil {
+		o.Cluster.StoreOf, o.Cluster.Kubernetes = s.Stores.SectionOf, s.Stores.Kubernetes
+	}
+	return err
+}
+
+func (s *Site) addCluster(_ context.Context, o *Options) (err error) {
 	c := o.Cluster
-	c.Dir, c.Store, c.StoreOf, c.Disks, c.Hosts = filepath.Join(s.dir, "c"), "", nil, nil, s.machine
-	if o.Store != "" && o.Store != sandbox.RaftStore {
-		s.Stores, err = sandbox.StartStores(ctx, sandbox.StoreOptions{
-			Kind: o.Store, Program: o.Program, Dir: filepath.Join(s.dir, "s"), Members: o.Members, Hosts: s.machine,
-		})
-		if err != nil {
-			return nil, err
-		}
-		c.StoreOf, c.Kubernetes = s.Stores.SectionOf, s.Stores.Kubernetes
-	}
+	c.Dir = filepath.Join(s.dir, "c")
 	if o.Names {
 		c.Domain, c.StoreOf = Domain, s.byName(c.StoreOf)
 	}
 	c.Disks = func(node string, d sandbox.Disk) string {
-		if !slices.Contains(o.Disks, d) {
+		switch {
+		case slices.Contains(o.Disks, d):
+			return filepath.Join(mountPoint(c.Dir, node, d), "d")
+		case o.Volumes && d == sandbox.DataDisk:
+			return filepath.Join(c.Dir, node, "volume", "data")
+		default:
 			return ""
 		}
-		return filepath.Join(mountPoint(c.Dir, node, d), "d")
 	}
 	if s.Cluster, err = sandbox.New(c); err != nil {
-		return nil, err
+		return err
 	}
 	for _, n := range s.Cluster.Nodes() {
+		n.RunAs(cmp.Or(o.Program, sandbox.Regent))
 		for _, d := range o.Disks {
-			if err := s.mount(n.Name(), d, o.Room); err != nil {
-				return nil, err
+			err = errors.Join(err, s.mount(n.Name(), d, o.Room))
+		}
+		if o.Volumes {
+			v, err := volume.Mount(filepath.Dir(o.Dir), filepath.Dir(n.DataDir()))
+			if err != nil {
+				return err
 			}
+			s.Volumes[n] = v
 		}
 	}
+	if s.Profile != nil {
+		s.Profile.Attach(s.Cluster)
+	}
+	return err
+}
+
+// addLastHosts comes last, because hosts with name servers don't see later mounts.
+func (s *Site) addLastHosts(_ context.Context, o *Options) (err error) {
 	if o.Application {
 		_, err = s.Net.Host(Application)
 	}
-	if o.Names && err == nil { // last, because the hosts don't see later mounts
+	if o.Names && err == nil && s.Net != nil {
 		s.NameServers, err = s.Net.ServeNames(s.dir)
 	}
-	return s, err
+	return err
 }
 
 // byName replaces the addresses of the store's servers in a section by their names.
@@ -128,8 +181,6 @@ func (s *Site) byName(section func(int) string) func(int) string {
 		return text
 	}
 }
-
-func (s *Site) machine(name string) (sandbox.Machine, error) { return s.Net.Host(name) }
 
 // Host returns the host of that name, nil if there is none.
 func (s *Site) Host(name string) *Host {
@@ -164,14 +215,19 @@ func (s *Site) KeepFolder() {
 	s.Cluster.KeepFolder()
 }
 
-// Close ends everything that runs on the hosts, and removes them and the directory, unless that is to
-// be kept.
+// Close ends all processes, and removes the hosts. It also removes the directories, unless they are to be kept.
 func (s *Site) Close() error {
 	var errs []error
+	for _, v := range s.Volumes {
+		errs = append(errs, v.Thaw())
+	}
 	if s.Cluster != nil {
 		for _, n := range s.Cluster.Nodes() {
 			errs = append(errs, n.KillNode()) // a disk can be unmounted only when no process uses it
 		}
+	}
+	for _, v := range s.Volumes {
+		errs = append(errs, v.Close())
 	}
 	for _, d := range s.disks {
 		errs = append(errs, d.unmount())
@@ -185,7 +241,10 @@ func (s *Site) Close() error {
 	if s.NameServers != nil {
 		errs = append(errs, s.NameServers.Close())
 	}
-	errs = append(errs, s.Net.Close())
+	if s.Net != nil {
+		errs = append(errs, s.Net.Close())
+	}
+	errs = append(errs, s.Profile.Close(s.keep))
 	if !s.keep {
 		if err := os.RemoveAll(s.dir); err != nil {
 			errs = append(errs, fmt.Errorf("remove the testbed's directory: %w", err))

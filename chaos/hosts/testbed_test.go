@@ -185,7 +185,7 @@ func (w *world) mute(old *sandbox.Node) {
 func TestAPrimaryCutOffFromEtcd(t *testing.T) {
 	testset.OnlyAll(t)
 	w, old := raise(t, Options{
-		Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V34),
+		Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V34),
 		Cluster: sandbox.Options{TTL: 5 * time.Second, LoopWait: time.Second, RetryTimeout: time.Second},
 	})
 	now := w.isolate(old)
@@ -202,7 +202,7 @@ func TestAPrimaryCutOffFromEtcd(t *testing.T) {
 func TestAPrimaryCutOffFromConsul(t *testing.T) {
 	testset.OnlyAll(t)
 	w, old := raise(t, Options{
-		Store: sandbox.ConsulStore, Program: consulProgram(t),
+		Store: sandbox.ConsulStore, Server: consulProgram(t),
 		Cluster: sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second},
 	})
 	w.isolate(old)

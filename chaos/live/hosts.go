@@ -12,7 +12,7 @@ import (
 // lacks returns why this lab cannot meet the need, or nil if it can.
 func (l *lab) lacks(n Need) error {
 	switch {
-	case (n == Cables || n == Sites || n == Names || n == SmallDisks) && l.Site == nil:
+	case (n == Cables || n == Sites || n == Names || n == SmallDisks) && l.Net == nil:
 		return fmt.Errorf("it needs hosts with %s of their own: %w", n, errNoHosts)
 	case n == onKubernetes && !l.key.store.OnKubernetes():
 		return errors.New("it needs --store kubernetes or kubernetes-endpoints")
@@ -74,11 +74,11 @@ func hostVerbs() []Verb {
 }
 
 // cut drops the packets of a partition, until the step's member is healed. Hosts is that member by default.
-func (c call) cut(p hosts.Partition) error { return c.keepLink(c.Site.Cut(c.around(p))) }
+func (c call) cut(p hosts.Partition) error { return c.keepLink(c.Cut(c.around(p))) }
 
 // degrade is cut for a link that still passes some packets.
 func (c call) degrade(p hosts.Partition, q hosts.Quality) error {
-	return c.keepLink(c.Site.Slow(c.around(p), q))
+	return c.keepLink(c.Slow(c.around(p), q))
 }
 
 func (c call) around(p hosts.Partition) hosts.Partition {

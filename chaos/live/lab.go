@@ -40,7 +40,7 @@ type labKey struct {
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.
 type lab struct {
-	*arena.Arena
+	*hosts.Site
 	key   labKey
 	o     Options
 	load  *arena.Load
@@ -94,7 +94,7 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 
 // newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
-	l = &lab{Arena: &arena.Arena{}, key: key, o: o, links: map[string][]*hosts.Link{}}
+	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.sync, Setup: o.setup}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
 	if key.store == sandbox.RaftStore && key.members%2 == 0 {
@@ -115,8 +115,8 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 			return l, err
 		}
 	}
-	l.Arena, err = arena.New(ctx, arena.Options{
-		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Server: filepath.Join(o.Bin, key.store.Program()), Servers: key.servers,
+	l.Site, err = hosts.Raise(ctx, hosts.Options{
+		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Servers: key.servers,
 		Disks: key.disks.list(), Volumes: key.volumes, Profile: o.Profile, Names: key.names,
 		Application: l.app != nil, Segment: slices.Contains(o.Ways, ways.VirtualIP),
 	})
@@ -181,12 +181,12 @@ func (l *lab) writer() (w workload.WriterConfig, err error) {
 		return workload.WriterConfig{Patience: quietTimeout}, nil
 	case l.o.RemoteWriter <= 0:
 		return w, nil
-	case l.Site != nil && l.Stores != nil:
+	case l.Net != nil && l.Stores != nil:
 		host = l.Stores.Members[0].Name()
 	case l.app == nil:
 		return w, errors.New("the writer needs the host of a server of the store, or of the application")
 	}
-	return workload.WriterConfig{PerHost: l.o.RemoteWriter, Dial: l.Site.Host(host).DialContext}, nil
+	return workload.WriterConfig{PerHost: l.o.RemoteWriter, Dial: l.Host(host).DialContext}, nil
 }
 
 // addSlowArchive archives the WAL into a directory that is as slow to read as an object store.
@@ -249,7 +249,13 @@ func (l *lab) close(keep bool) error {
 		l.stop()
 		l.clients.Wait()
 	}
-	return errors.Join(l.loaded, l.app.Close(), l.Close(keep))
+	if l.Site == nil {
+		return nil
+	}
+	if keep {
+		l.KeepFolder()
+	}
+	return errors.Join(l.loaded, l.app.Close(), l.Close())
 }
 
 // maxBehind is how many bytes a member may lag and still count as streaming. The state alone is not enough: the primary

@@ -87,7 +87,7 @@ func (l *lab) separate() error {
 	if l.o.lossless {
 		distance.Loss = 0
 	}
-	return l.Site.Net.Separate(l.sites, distance)
+	return l.Net.Separate(l.sites, distance)
 }
 
 // together reports whether two hosts have a site, and the same one.

@@ -43,8 +43,8 @@ func (l *lab) addLocalWriters() {
 func (l *lab) addLocalWriter(kind string, n *sandbox.Node, cfg workload.WriterConfig) {
 	cfg.Table = fmt.Sprintf(tableName, n.Name(), kind)
 	cfg.Nodes, cfg.Origin = l.Cluster.PortNames(), l.load.Origin
-	if l.Site != nil {
-		cfg.Dial = l.Site.Host(n.Name()).DialContext
+	if l.Net != nil {
+		cfg.Dial = l.Host(n.Name()).DialContext
 	}
 	l.localWriters = append(l.localWriters, &localWriter{
 		who: fmt.Sprintf("on the host of %s (%s)", n.Name(), kind), table: cfg.Table, writer: workload.NewWriter(cfg),

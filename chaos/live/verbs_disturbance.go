@@ -73,8 +73,8 @@ func endDisturbance(c call) (err error) {
 }
 
 func cutEveryLink(c call) error {
-	all := c.Site.Names()
-	link, err := c.Site.Cut(hosts.Partition{Hosts: all, Others: all, Way: hosts.Out})
+	all := c.Names()
+	link, err := c.Cut(hosts.Partition{Hosts: all, Others: all, Way: hosts.Out})
 	if err == nil {
 		c.lasts(link.Heal)
 	}
@@ -86,7 +86,7 @@ func dropNewConnections(c call) error {
 }
 
 func silenceNameServers(c call) error {
-	servers := c.Site.NameServers
+	servers := c.NameServers
 	servers.Silence(c.count)
 	c.lasts(func() error { servers.Silence(0); return nil })
 	return nil
@@ -242,11 +242,11 @@ func restartServers(c call) error {
 }
 
 func defragment(c call) error {
-	if c.Site == nil {
+	if c.Net == nil {
 		return errNoHosts
 	}
 	return c.eachServer(func(s *sandbox.StoreServer) error {
-		link, err := c.Site.Cut(hosts.Partition{Hosts: []string{s.Name()}, Traffic: hosts.Store})
+		link, err := c.Cut(hosts.Partition{Hosts: []string{s.Name()}, Traffic: hosts.Store})
 		if err != nil {
 			return err
 		}

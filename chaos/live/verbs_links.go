@@ -41,12 +41,12 @@ func cutWitness(c call) error {
 }
 
 func cutFromEachServer(c call) error {
-	for _, host := range c.Site.Names() {
+	for _, host := range c.Names() {
 		p := hosts.Partition{Hosts: []string{c.node.Name()}, Others: []string{host}, Traffic: hosts.Store}
-		if flows, _ := c.Site.Flows(p); len(flows) == 0 { // it is no server
+		if flows, _ := c.Flows(p); len(flows) == 0 { // it is no server
 			continue
 		}
-		link, err := c.Site.Cut(p)
+		link, err := c.Cut(p)
 		if err != nil {
 			return err
 		}

@@ -14,8 +14,6 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.Main(m, "./cmd/regent", "./cmd/regent-keeper") }
-
 // The table has 400 pages. Only lower bounds are asserted, which hold on any machine.
 func TestCheckpointAndCrashRecoveryBecomeSlow(t *testing.T) {
 	if testing.Short() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pgregent/regent/chaos/volume"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -19,7 +20,8 @@ func TestMain(m *testing.M) {
 	if path, err := etcdtest.Find(etcdtest.V37); err == nil { // PostgreSQL's user needs a copy that it may read
 		build = append(build, path)
 	}
-	pgtest.Main(m, build...)
+	pgtest.Prefer()
+	pgtest.MainBeside(m, volume.Serve, build...)
 }
 
 func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {

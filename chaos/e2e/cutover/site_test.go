@@ -94,8 +94,8 @@ func (s *site) options(c cell, pgBin string) sandbox.Options {
 func (s *site) start(c cell, o sandbox.Options) {
 	place := hosts.Options{Dir: filepath.Join(s.dir, "h"), Cluster: o, Store: c.store}
 	if c.store != sandbox.RaftStore {
-		place.Program = filepath.Join(o.Bin, c.store.Program())
-		if _, err := os.Stat(place.Program); err != nil {
+
+		if _, err := os.Stat(filepath.Join(o.Bin, c.store.Program())); err != nil {
 			pgtest.Need(s.T, "no etcd: scripts/etcd-server.sh builds one")
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
@@ -52,7 +51,7 @@ func layOut(t *testing.T, s setup) *cluster {
 	if err := hosts.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
-	o := arena.Options{Dir: filepath.Join(c.dir, "a"), Cluster: c.options(), Store: sandbox.StoreKind(s["store"])}
+	o := hosts.Options{Dir: filepath.Join(c.dir, "a"), Cluster: c.options(), Store: sandbox.StoreKind(s["store"])}
 	if server := o.Store.Program(); server != "" {
 		o.Server = pgtest.Binary(t, server)
 	}
@@ -62,10 +61,10 @@ func layOut(t *testing.T, s setup) *cluster {
 	if *patroni != "" {
 		o.Program = sandbox.Patroni
 	}
-	a, err := arena.New(ctx, o)
-	t.Cleanup(func() { c.Must(a.Close(false)) })
+	a, err := hosts.Raise(ctx, o)
 	c.Must(err)
-	c.Cluster, c.site, c.loopWait = a.Cluster, a.Site, o.Cluster.LoopWait
+	t.Cleanup(func() { c.Must(a.Close()) })
+	c.Cluster, c.site, c.loopWait = a.Cluster, a, o.Cluster.LoopWait
 	t.Cleanup(func() { testcluster.Inspect(t, c.Cluster) })
 	if o.Store == sandbox.Etcd3Store {
 		c.Must(a.Stores.Members[0].Secure(ctx, scope))

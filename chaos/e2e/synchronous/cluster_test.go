@@ -62,7 +62,7 @@ func need(t *testing.T) {
 func onEtcd(t *testing.T, o sandbox.Options) hosts.Options {
 	t.Helper()
 	need(t)
-	return hosts.Options{Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V34), Cluster: o}
+	return hosts.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V34), Cluster: o}
 }
 
 // start returns when all members stream, commits wait for standbys, and rows are being written.

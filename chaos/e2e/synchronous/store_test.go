@@ -38,11 +38,11 @@ func onEachStore(t *testing.T, o sandbox.Options, story func(*cluster)) {
 	testset.OnlyAll(t)
 	need(t)
 	t.Run("etcd", func(t *testing.T) {
-		story(start(t, hosts.Options{Store: sandbox.Etcd3Store, Program: etcdtest.Binary(t, etcdtest.V37), Cluster: o}))
+		story(start(t, hosts.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V37), Cluster: o}))
 	})
 	t.Run("consul", func(t *testing.T) {
 		o.TTL, o.LoopWait, o.RetryTimeout = 20*time.Second, time.Second, 3*time.Second
-		story(start(t, hosts.Options{Store: sandbox.ConsulStore, Program: consultest.Binary(t), Cluster: o}))
+		story(start(t, hosts.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}))
 	})
 }
 
@@ -182,7 +182,7 @@ func TestAConsulThatHasRunForLongIsEmptied(t *testing.T) {
 	testset.OnlyAll(t)
 	need(t)
 	o := sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
-	c := start(t, hosts.Options{Store: sandbox.ConsulStore, Program: consultest.Binary(t), Cluster: o}, func(c *cluster) {
+	c := start(t, hosts.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}, func(c *cluster) {
 		c.Must(c.store().Await(c.Ctx))
 		c.Must(c.Nodes()[0].AmendConfig("consul:\n", "consul:\n  consistency: stale\n"))
 		for range 3000 {

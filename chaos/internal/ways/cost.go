@@ -104,9 +104,9 @@ func mockAgent(port int) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/leader":
-			chaos.Printf(w, `{"state": "running", "role": "primary", "timeline": 1, "patroni": {"scope": "demo", "name": "mock"}}`)
+			_, _ = fmt.Fprintf(w, `{"state": "running", "role": "primary", "timeline": 1, "patroni": {"scope": "demo", "name": "mock"}}`)
 		case "/cluster":
-			chaos.Printf(w, `{"members": [{"name": "mock", "role": "leader", "state": "running", "api_url": "http://%s/patroni",
+			_, _ = fmt.Fprintf(w, `{"members": [{"name": "mock", "role": "leader", "state": "running", "api_url": "http://%s/patroni",
 				"host": "127.0.0.1", "port": %d, "timeline": 1}]}`, r.Host, port)
 		default:
 			w.WriteHeader(http.StatusServiceUnavailable)

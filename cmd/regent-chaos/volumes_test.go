@@ -1,4 +1,4 @@
-package volume_test
+package main
 
 import (
 	"os"
@@ -11,11 +11,6 @@ import (
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
-
-func TestMain(m *testing.M) {
-	pgtest.Prefer()
-	pgtest.MainBeside(m, volume.Serve, "./cmd/regent", "./cmd/regent-keeper")
-}
 
 // These cannot run on the simulated hosts of the tests of package live.
 func TestTheDisturbancesOfVolumes(t *testing.T) {
@@ -34,7 +29,7 @@ func TestTheDisturbancesOfVolumes(t *testing.T) {
 	t.Cleanup(func() { _ = os.Remove(probe) }) // the run's directory is removed anyway
 	report, err := live.Run(t.Context(), live.Options{
 		Dir: pgtest.Root(t), Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t), Out: t.Output(), Disturbances: true,
-		Only: func(s *live.Script, k sandbox.StoreKind) bool { return s.NeedsVolumes() && k == sandbox.RaftStore },
+		Stores: []sandbox.StoreKind{sandbox.RaftStore}, Only: (*live.Script).NeedsVolumes,
 	})
 	if err != nil || len(report.Failed()) > 0 {
 		t.Errorf("%d rows failed: %v", len(report.Failed()), err)
