@@ -167,6 +167,9 @@ func (s *State) RestartDue() bool {
 // SlotReports says for each permanent slot whether its consumer could go on here. Members' slots are left out.
 func (s *State) SlotReports() []events.SlotReport { return s.slotSituation().Reports() }
 
+// LocalSlots names the logical slots of this primary that no successor would have.
+func (s *State) LocalSlots() []string { return s.slotSituation().Local() }
+
 // RelaysFeedback reports whether this member needs hot_standby_feedback only for the standbys that stream through it.
 func (s *State) RelaysFeedback() bool { return s.slotSituation().RelaysFeedback() }
 

@@ -120,6 +120,8 @@ func (s *State) checkSwitchover() (ok bool, text string, to events.NodeName) {
 		return false, word + ": I am already the leader, no need to " + kind, ""
 	case no == succession.Unnamed:
 		return false, strings.ToUpper(word[:1]) + word[1:] + " is possible only to a specific candidate in a paused state", ""
+	case f.Leader != "" && !f.DropSlots && len(s.LocalSlots()) > 0:
+		return false, word + ": " + succession.StaysBehind(s.LocalSlots()), ""
 	case no == succession.NotSynchronous && s.Now < s.requestedAt().Add(streamWait) && slices.Contains(s.SuccessorsOnRequest(), f.Candidate):
 		return false, fmt.Sprintf("%s: waiting for %s to become a synchronous standby", word, f.Candidate), f.Candidate
 	case no == succession.NotSynchronous:

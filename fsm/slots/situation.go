@@ -10,6 +10,7 @@ package slots
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/pgregent/regent/events"
 )
@@ -90,6 +91,18 @@ func (s *Situation) LeaderSlot(name string) events.LSN {
 // Ignores reports whether ignore_slots names a slot.
 func (s *Situation) Ignores(slot events.SlotState) bool {
 	return slices.ContainsFunc(s.Settings.IgnoreSlots, func(m events.SlotMatch) bool { return m.Matches(slot) })
+}
+
+// Local names a primary's logical slots that nothing copies to the standbys, and that the settings don't excuse. PostgreSQL makes
+// and drops those that begin with pg_ by itself, for a subscriber's first copy of a table.
+func (s *Situation) Local() (names []string) {
+	for _, slot := range s.Postgres.Slots {
+		read := slot.Type == events.SlotLogical && !slot.Lost && !strings.HasPrefix(slot.Name, "pg_")
+		if read && s.Settings.UseSlots && !s.Postgres.InRecovery && !slot.Failover && !s.Ignores(slot) && !Named(s.Settings.Slots, slot.Name) {
+			names = append(names, slot.Name)
+		}
+	}
+	return names
 }
 
 // LaterSegment reports whether a may lie in a later WAL segment than b. The smallest segments have a megabyte.

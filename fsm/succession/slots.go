@@ -42,3 +42,9 @@ func MissingSlots(m events.Member) (n int) {
 	}
 	return n
 }
+
+// StaysBehind says why a switchover is refused while the primary has logical slots that are not permanent.
+func StaysBehind(slots []string) string {
+	return "the logical slot " + strings.Join(slots, ", ") + " is not permanent, so its consumer would miss changes; " +
+		"name it in `slots` or `ignore_slots`, or give --drop-slots"
+}

@@ -87,6 +87,8 @@ type Report struct {
 	Unread []UnreadSlot `json:"unread_slots,omitempty"`
 	// Retaining are the slots that retain very much WAL, with or without a consumer.
 	Retaining []UnreadSlot `json:"retaining_slots,omitempty"`
+	// LocalSlots are a primary's logical slots that no successor would have.
+	LocalSlots []string `json:"local_slots,omitempty"`
 
 	// Successors and Excluded are set by the leader only; see fsm.State.Successors.
 	Successors []events.NodeName          `json:"successors,omitempty"`
@@ -199,7 +201,7 @@ func ReportOf(s *fsm.State, answers bool) Report {
 		r.Position, r.Replayed, r.Streaming, r.ReplayPaused = max(pg.Received, pg.Replayed), pg.Replayed, pg.Streaming, pg.ReplayPaused
 	default:
 		r.Primary, r.Position, r.RemoteApply, r.Needed = true, pg.Position, pg.RemoteApply, needed(pg)
-		r.LocalCommit = pg.LocalCommit
+		r.LocalCommit, r.LocalSlots = pg.LocalCommit, s.LocalSlots()
 		for _, standby := range synchronous(pg) {
 			r.Synchronous = append(r.Synchronous, standby.Name)
 		}

@@ -33,9 +33,15 @@ func (a *assessor) isMembersSlot(slot string) bool {
 	return slices.ContainsFunc(a.Reports, func(m Report) bool { return events.SlotName(m.Member) == slot })
 }
 
-// checkUnreadSlots reports slots without a consumer. It leaves out the slots of members, because a missing member is
-// already reported.
+// checkUnreadSlots reports slots without a consumer, or without a copy. It leaves out the slots of members, because a missing
+// member is already reported.
 func (a *assessor) checkUnreadSlots(r Report) {
+	for _, name := range r.LocalSlots {
+		if len(r.Successors) > 0 {
+			a.addAbout(name, SlotWouldBeLost, Warning, r.Member, "A failover would lose the slot "+name+".", "it is not permanent",
+				"Add it to `slots`, with its database and plugin. If its consumer may miss changes, add it to `ignore_slots`.")
+		}
+	}
 	for _, s := range r.Unread {
 		if a.isMembersSlot(s.Name) {
 			continue

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
@@ -54,6 +55,9 @@ func (a *assessor) planSwitchover(candidate events.NodeName, dropSlots bool) ([]
 	case len(a.Groups) > 0 && (!l.settled() || a.has(Suspended, "")):
 		return nil, errors.New(a.Groups[0].Finding())
 	}
+	if len(l.LocalSlots) > 0 && !dropSlots {
+		return nil, errors.New(succession.StaysBehind(l.LocalSlots))
+	}
 	request := events.FailoverRequest{Leader: a.Leader, Candidate: candidate}
 	rules := succession.Rules{Sync: a.Rules.Synchronous && a.View.Sync.Leader != "", Paused: a.Rules.Paused}
 	successors := l.Successors
@@ -98,6 +102,9 @@ func (a *assessor) planSwitchover(candidate events.NodeName, dropSlots bool) ([]
 	}
 	if lost := succession.LostSlots(l.Key.Slots, next.Key); lost != "" {
 		plan = append(plan, "These slots would be lost: "+lost+".")
+	}
+	if len(l.LocalSlots) > 0 {
+		plan = append(plan, "These slots would stay behind: "+strings.Join(l.LocalSlots, ", ")+".")
 	}
 	for _, g := range a.Groups {
 		if g.Severity >= Warning {
