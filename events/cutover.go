@@ -24,6 +24,8 @@ type UpgradeOptions struct {
 	DropSlots bool `json:"drop_slots,omitempty"`
 	// InitDB are those of the check's Findings.
 	InitDB []string `json:"initdb,omitempty"`
+	// Held is as for a restore.
+	Held bool `json:"-"`
 }
 
 // TargetTimeLayout is the form of a time in RestoreOptions.

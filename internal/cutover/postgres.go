@@ -88,7 +88,9 @@ func (s *server) DataBytes() int64 { return retained.DataBytes(s.cfg) }
 func (s *server) Check(ctx context.Context, p *cutover.Change, primary bool, has string) (found events.Findings) {
 	switch p.Kind {
 	case cutover.Upgrade:
-		found = s.CheckUpgrade(ctx, p.To.ID, p.Upgrade, primary)
+		o := p.Upgrade
+		o.Held = p.Hold
+		found = s.CheckUpgrade(ctx, p.To.ID, o, primary)
 	case cutover.Restore:
 		o := p.Restore
 		o.Held = p.Hold

@@ -77,9 +77,11 @@ func (m *Restorer) CheckRestore(ctx context.Context, o events.RestoreOptions, re
 	if err == nil && len(failing) > 0 {
 		f.Note("archiving fails at %s: what was written since can't be restored", failing[0])
 	}
-	if names, err := m.AskIn(ctx, cfg.AgentDatabase(), upgrade.SubscriptionsSQL); err == nil && len(names) > 0 {
-		f.Note("publishers don't resend what subscriptions have received after the target, so copy their tables again afterwards: %s",
-			strings.Join(names, ", "))
+	const stopped = "are disabled, because publishers don't resend what the restored data lacks; copy their tables again"
+	if names, err := m.AskIn(ctx, cfg.AgentDatabase(), upgrade.SubscriptionsSQL); err != nil {
+		f.Note("subscriptions, if there are any, %s", stopped)
+	} else if len(names) > 0 {
+		f.Note("subscriptions %s: %s", stopped, strings.Join(names, ", "))
 	}
 	return f
 }

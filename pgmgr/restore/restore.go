@@ -124,6 +124,7 @@ func (m *Restorer) RestoreBackup(
 	if cfg.AfterRecovery, unknown = m.presentPasswords(ctx, old); unknown != nil && o.By != "" && !o.Held {
 		return made, refusePasswords(unknown)
 	}
+	cfg.AfterRecovery += ";UPDATE pg_catalog.pg_subscription SET subenabled = false" // they would skip what the restore has undone
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
 		return made, err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -30,8 +31,11 @@ func asArchivePush(command string) (backRestLine, bool) {
 	return parseBackRest(slices.DeleteFunc(words, func(w string) bool { return strings.HasSuffix(w, "%p") }), "archive-push")
 }
 
+// discards matches the usual commands that archive nothing.
+var discards = regexp.MustCompile(`^\s*((/usr)?/bin/)?(true|:|exit 0|cd \.)\s*$`)
+
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
-func (m *Restorer) CheckArchive(ctx context.Context, primary bool, f *events.Findings) {
+func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
 	if err != nil {
 		f.Note("archive_command can't be read, so the backup tool is not checked: %v", err)
@@ -48,6 +52,10 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary bool, f *events.Fin
 	case direct:
 		m.checkOnlyWriter(ctx, b, f)
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
+	case discards.MatchString(command):
+	case !held:
+		f.Refuse("the new version's WAL would mix with the old version's in the archive: give --hold, and prepare an archive " +
+			"for it before --open (pgBackRest: stanza-upgrade)")
 	default:
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +
 			"restore_command is left out until --finish")
@@ -160,6 +168,6 @@ func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) 
 // CheckUpgrade tries the new binaries with this member's configuration while its server keeps running, and checks the archive.
 func (m *Restorer) CheckUpgrade(ctx context.Context, generation string, o events.UpgradeOptions, primary bool) events.Findings {
 	f := m.Upgrader.CheckNewVersion(ctx, generation, o, primary)
-	m.CheckArchive(ctx, primary, &f)
+	m.CheckArchive(ctx, primary, o.Held, &f)
 	return f
 }

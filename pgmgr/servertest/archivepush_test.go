@@ -266,7 +266,7 @@ func TestAFailingArchiverIsExplainedByItsToolAndPreventsAnUpgrade(t *testing.T) 
 	})
 	upgrade := func() []string {
 		f := events.Findings{From: 15, To: 17}
-		c.a.CheckArchive(c.a.ctx(), true, &f)
+		c.a.CheckArchive(c.a.ctx(), true, true, &f)
 		return f.Problems
 	}
 	wantFinding(t, upgrade(), "can't be archived after the upgrade", "the archive is closed")
@@ -276,6 +276,9 @@ func TestAFailingArchiverIsExplainedByItsToolAndPreventsAnUpgrade(t *testing.T) 
 		c.a.surveyed()
 		return wants(strings.Join(upgrade(), ""), "")
 	})
+	unheld := events.Findings{From: 15, To: 17}
+	c.a.CheckArchive(c.a.ctx(), true, false, &unheld)
+	wantFinding(t, unheld.Problems, "would mix", "give --hold")
 }
 
 func TestARecycledSegmentIsNeverArchived(t *testing.T) {

@@ -105,7 +105,7 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	p := sources()["pgBackRest"](t)
 	refusals := func(n *node) []string {
 		f := events.Findings{From: 14, To: 15}
-		n.CheckArchive(n.ctx(), true, &f)
+		n.CheckArchive(n.ctx(), true, true, &f)
 		return f.Problems
 	}
 	p.archiveSettles()

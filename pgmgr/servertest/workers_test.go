@@ -187,6 +187,7 @@ func TestNoWorkerRunsWhileRestoredDataIsRecovered(t *testing.T) {
 	t.Parallel()
 	p, archive, backup := archived(t)
 	p.sql("CREATE SUBSCRIPTION idle CONNECTION " + publisher{p}.conninfo() + " PUBLICATION p WITH (connect = false)")
+	p.sql("ALTER SUBSCRIPTION idle ENABLE")
 	p.archiveAll(archive)
 	fresh := emptyNode(t, "fresh")
 	for _, n := range []*node{p, fresh} {
@@ -204,6 +205,9 @@ func TestNoWorkerRunsWhileRestoredDataIsRecovered(t *testing.T) {
 	p.wantNoWorkerRan(p.Config().DataDir)
 	p.must("begin a later timeline", p.PrepareToLead(p.ctx(), made.System, made.Timeline+1))
 	p.wantNoWorkerRan(p.Config().DataDir)
+	if enabled := p.startPrimary().sql("SELECT subenabled::text FROM pg_subscription"); enabled != "false" {
+		t.Errorf("the restored subscription is enabled: %s", enabled)
+	}
 }
 
 // A standby needs max_worker_processes as high as its primary has it, and must run no worker after a promotion.

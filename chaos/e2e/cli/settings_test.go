@@ -143,7 +143,8 @@ func TestNeitherSettingsNorEnvironmentDisableTheAgent(t *testing.T) {
 	l.Await("the archive command has seen its variable", func() bool { files, _ := os.ReadDir(archive); return len(files) > 0 })
 	l.allAnswer("SELECT count(*) FROM t", "1")
 	l.makeHostile(15)
-	l.regent("", "pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 17), "--force")
+	l.regent("", "pg-upgrade", "--to-bin", pgtest.BinDirOf(t, 17), "--hold", "--force")
+	l.regent("", "pg-upgrade", "--open")
 	l.allHave(17, "1")
 	l.comesToSay("Finished", "pg-upgrade", "--finish", "--force") // it goes by the members' keys, which may be a heartbeat behind
 
