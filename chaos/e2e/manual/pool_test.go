@@ -102,6 +102,7 @@ func TestAPoolFollowsThePlan(t *testing.T) {
 	n.expect("app", asApplication+`-c '\conninfo' -c 'SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()'; cat /etc/regent-clients/shop/uri`,
 		`port "6433"`, "SSL connection", "\nt\n", "verify-full")
 	n.expectNoControlFromApp()
+	n.expect("app", asApplication+`-c 'SET search_path = left_behind'; `+asApplication+`-c 'SHOW search_path'`, "public")
 
 	n.say("pg1", `regent query -c "CREATE ROLE later LOGIN PASSWORD 'a\"b c'"; regent query -c 'CREATE DATABASE later OWNER later'`)
 	n.say("app", "cd /etc/regent-clients/shop; echo 'query_wait_timeout = 77' >> pgbouncer.ini; sed -i 's/out: 3/out: 2/' pgbouncer.yml")

@@ -50,7 +50,7 @@ func report(a *session.App, dir string, r plan.Result) {
 			if ip, err := netip.ParseAddr(address); err == nil && ip.Is6() {
 				address = "[" + address + "]"
 			}
-			a.Printf("  scp %s && ssh -t %s sudo regent join %s.tar\n",
+			a.Printf("  scp %s && ssh -t %s 'sudo regent join %s.tar && rm %[3]s.tar'\n",
 				shellquote.Join(filepath.Join(dir, name+".tar"), address+":"), h.Address, name)
 		}
 	}

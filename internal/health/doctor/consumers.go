@@ -19,7 +19,7 @@ func (e *exam) consumersAhead(m *member) {
 	}
 	switch {
 	case !events.CanHoldConsumers(int(m.server.Number("server_version_num"))):
-		e.say(level, risk).then("compare its data with the cluster's after a failover; PostgreSQL 17.7 and 18.1 can prevent it (docs/slots.md)")
+		e.say(Note, risk).then("compare its data with the cluster's after a failover; PostgreSQL 17.7 and 18.1 can prevent it (docs/slots.md)")
 	case e.shared.SynchronousMode == "off" || !e.shared.HoldConsumers:
 		e.say(level, risk).then("regent edit-config -s synchronous_mode=on -s manage_synchronized_standby_slots=true")
 	}

@@ -167,7 +167,7 @@ func (j *join) carryOut(ctx context.Context) error {
 	err := j.beginMove(ctx)
 	var unshared error
 	if err == nil && j.hasData() {
-		unshared = j.shareByHand(ctx)
+		unshared = j.share(ctx)
 		if !j.before.Facts.Shares { // the file is about to lose those settings
 			err = unshared
 		}
@@ -190,7 +190,7 @@ func (j *join) carryOut(ctx context.Context) error {
 		err = j.start(ctx)
 	}
 	if err == nil && unshared != nil { // this run may have been what the DCS needed
-		err = j.shareByHand(ctx)
+		err = j.share(ctx)
 	}
 	if err == nil && !j.waits {
 		err = os.Remove(j.unfinishedFile())

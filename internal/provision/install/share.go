@@ -2,6 +2,7 @@ package install
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -99,6 +100,34 @@ func (j *join) shown(s step) (all []spec.Difference, lines []string) {
 		lines = append(lines, d.Lines()...)
 	}
 	return all, lines
+}
+
+// share brings to the dynamic configuration what `regent apply` doesn't.
+func (j *join) share(ctx context.Context) error {
+	return errors.Join(j.followRemote(ctx), j.shareByHand(ctx))
+}
+
+// followRemote gives a standby cluster the present hosts of the cluster that it follows. Otherwise it would take that cluster for
+// gone when a new host leads it.
+func (j *join) followRemote(ctx context.Context) error {
+	now := j.Cluster.StandbyOf
+	if j.before == nil || now == nil || j.before.Cluster.StandbyOf == nil || slices.Equal(j.before.Cluster.StandbyOf.Addresses, now.Addresses) {
+		return nil
+	}
+	return ChangeDynamic(ctx, j.app, func(current spec.Tree) (spec.Tree, error) {
+		return withRemoteHosts(current, j.before.Cluster.StandbyOf.Addresses, now.Addresses), nil
+	})
+}
+
+// withRemoteHosts returns nil if the cluster has been promoted, or an operator has named other hosts than the former ones.
+func withRemoteHosts(t spec.Tree, former, hosts []string) spec.Tree {
+	var section map[string]any
+	if json.Unmarshal([]byte(t["standby_cluster"]), &section) != nil || section["host"] != strings.Join(former, ",") {
+		return nil
+	}
+	section["host"] = strings.Join(hosts, ",")
+	t.Set("standby_cluster", section)
+	return t
 }
 
 // shareByHand brings the plan's changes to the cluster. Unlike `regent apply`, it undoes nothing, because nobody is asked.

@@ -63,6 +63,7 @@ func Defaults(c spec.Cluster) spec.Tree {
 	}
 	if !c.Creation.Async {
 		t.Set("synchronous_mode", "quorum")
+		t.Set("manage_synchronized_standby_slots", true)
 	}
 	if !c.Creation.Async && c.AcrossSites() {
 		t.Set("synchronous_cross_site", "remote_only")
