@@ -220,6 +220,9 @@ func (c *condition) servesReads(r *request) bool {
 		return false
 	}
 	text, ok := r.param("lag")
+	if ok && p.ApplyDelay > 0 {
+		return false // on a quiet cluster it lacks few bytes, but they are hours old
+	}
 	if !ok || !c.known || c.view.Status.Optime == 0 {
 		return true
 	}

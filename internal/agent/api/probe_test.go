@@ -230,6 +230,19 @@ func TestLagShowsWithinASecondAndCostsFewQueries(t *testing.T) {
 	}
 }
 
+func TestADelayedReplicaGetsNoClientsThatLimitTheLag(t *testing.T) {
+	bubble(t, func(w *world) {
+		w.replica()
+		w.agent.change(func(s *fsm.State) { s.Postgres.State.ApplyDelay = time.Hour })
+		w.agent.server.ApplyDelay = time.Hour
+		for path, want := range map[string]int{"/replica": 200, "/replica?lag=10MB": 503, "/read-only?lag=10MB": 503, "/readiness": 200} {
+			if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
+				w.t.Errorf("%s: %d", path, out.code)
+			}
+		}
+	})
+}
+
 // A lock holds up the agent's own query. The replica works, but nobody knows how far behind it is.
 func TestAnUnknownLagFailsOnlyTheChecksThatAskForIt(t *testing.T) {
 	bubble(t, func(w *world) {
