@@ -15,6 +15,7 @@
 // Readers don't see these words, so the prose must name the host and the path too. HTML comments do what the prose
 // tells readers to do:
 //
+//	<!-- test two-stream -->             a check or wait that only the test needs: see unwritten_test.go
 //	<!-- unplug pg3 -->                  a power failure; the next pg3 is a new host
 //	<!-- again by-hand on pg3 -->        run that page's three steps for all members on this one; "by-hand 2": the first two
 //	<!-- carry pg3 app -->               copy the bundles of `regent init` from admin to these hosts
@@ -29,7 +30,8 @@
 //	<!-- catch-up connect on pg3 -->     repeat on this host what this tour has run of these pages on all members
 //	<!-- download consul on pg1 -->      put the binary of scripts/consul-server.sh into root's home; also etcd, "postgres 19", pgbackrest
 //
-// The tests answer the question of `regent apply` by adding --yes, and those of restores and upgrades by adding --force.
+// A page shows only what a reader types. The tests answer the question of `regent apply` by adding --yes, and those of other
+// commands by adding --force. standIns has their other changes of a page's commands.
 // admin reaches all hosts by ssh, as ssh_test.go describes.
 //
 // A YAML block without "at" is a fragment of a member's file. The tests check it with `regent config validate`.

@@ -59,8 +59,20 @@ const (
 	// These are the only pages of the reference with steps to follow.
 	bundles = "reference/bundles"
 	servers = "reference/dcs-servers"
-	drill   = "reference/standby-drill"
+	// drill is written like a page, but is none of the manual.
+	drill = "standby-drill"
 )
+
+// fileOf returns the path of a page.
+func fileOf(page string) string {
+	switch page {
+	case readme:
+		return "../../../README.md"
+	case drill:
+		return "testdata/" + drill + ".md"
+	}
+	return "../../../docs/" + page + ".md"
+}
 
 // manualPages are all pages for users, by their names without .md.
 func manualPages(t *testing.T) map[string][]block {
@@ -69,18 +81,15 @@ func manualPages(t *testing.T) map[string][]block {
 	if err != nil || len(files) < 5 {
 		t.Fatalf("%d pages: %v", len(files), err)
 	}
-	pages := map[string][]block{}
-	for _, page := range []string{bundles, servers, drill} {
-		files = append(files, "../../../docs/"+page+".md")
+	names := []string{bundles, servers, drill, readme}
+	for _, file := range files {
+		names = append(names, strings.TrimSuffix(filepath.Base(file), ".md"))
 	}
-	for _, file := range append(files, "../../../README.md") {
-		text, err := os.ReadFile(file)
+	pages := map[string][]block{}
+	for _, name := range names {
+		text, err := os.ReadFile(fileOf(name))
 		if err != nil {
 			t.Fatal(err)
-		}
-		name := strings.TrimSuffix(strings.TrimPrefix(file, "../../../docs/"), ".md")
-		if file == "../../../README.md" {
-			name = readme
 		}
 		pages[name] = blocks(t, name, string(text))
 	}

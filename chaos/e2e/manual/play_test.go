@@ -186,7 +186,7 @@ func (n *network) playOne(place string) {
 // awaitChange waits until a page is written again.
 func (n *network) awaitChange(name string) {
 	n.Helper()
-	file := "../../../docs/" + name + ".md"
+	file := fileOf(name)
 	was, err := os.Stat(file)
 	for now := was; err == nil && now.ModTime().Equal(was.ModTime()); now, err = os.Stat(file) {
 		select {
@@ -219,6 +219,8 @@ func (n *network) follow(b block) error {
 	n.Helper()
 	what, on, _ := strings.Cut(strings.Join(b.args, " "), " on ")
 	switch b.do {
+	case "test":
+		return n.run(unwritten[what])
 	case "download":
 		for name := range strings.FieldsSeq(on) {
 			if err := n.download(what, n.machine(name)); err != nil {
@@ -328,13 +330,10 @@ func (n *network) repeat(steps []block, on string) error {
 // asking matches the command that waits for its reader's answer.
 var asking = regexp.MustCompile(`(?m)^regent apply [\w-]+`)
 
-// confirming matches the restores and upgrades of the pages, which wait for one too.
-var confirming = regexp.MustCompile(`(?m)^regent ((restore|pg-upgrade) .*--(hold|finish)|restart \w+ --rolling)$`)
-
 func (n *network) run(b block) error {
 	n.Helper()
 	if b.page != "" {
-		b.text = confirming.ReplaceAllString(b.text, "$0 --force")
+		b.text = b.asRun()
 	}
 	if !strings.Contains(b.text, " --check") {
 		b.text = asking.ReplaceAllString(b.text, "$0 --yes")
