@@ -98,8 +98,8 @@ func manualPages(t *testing.T) map[string][]block {
 
 var (
 	fence  = regexp.MustCompile("^( *)```(.*)$")
-	remark = regexp.MustCompile(`<!-- ([\w-]+(?: .*?)?) -->`) // not the marks around figures, whose first word ends in a colon
-	signs  = regexp.MustCompile(`^#+ |[^\pL\pN _-]`)          // what a link leaves out of a heading
+	remark = regexp.MustCompile(`<!-- ([\w-]+(?: .*?)??) -->`) // not the marks around figures, whose first word ends in a colon
+	signs  = regexp.MustCompile(`^#+ |[^\pL\pN _-]`)           // what a link leaves out of a heading
 )
 
 func blocks(t *testing.T, page, text string) []block {

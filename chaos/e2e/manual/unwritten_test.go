@@ -13,7 +13,11 @@ var (
 	onApp      = []string{"app"}
 )
 
-const twoStream = "…| streaming |…\n…| streaming |…\n"
+const (
+	twoStream        = "…| streaming |…\n…| streaming |…\n"
+	votersAndMembers = "regent raft member list\nregent list"
+	threeVote        = "\n 3 of 3 voters answer, 2 are needed: the store works\n"
+)
 
 // unwritten are the steps that only a test needs: checks, waits, and edits that a reader makes in an editor. A page marks the
 // place of each with <!-- test NAME -->.
@@ -65,6 +69,21 @@ var unwritten = map[string]block{
 			`-c "SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'logical'"`},
 	"adopted-switched": {on: onPg1, till: true, text: "regent list", says: "…\n| pg1 … | streaming …\n| pg2 … | Leader | running …"},
 	"adopted-back":     {on: onPg1, till: true, text: "regent switchover --candidate pg1 --force"},
+	"adopted":          {on: onPg1, till: true, text: "regent list", says: "…\n| pg1 … | Leader | running …\n| pg2 … | streaming …"},
+
+	"pooled-user": {on: onApp, says: "app",
+		text: "PGSERVICEFILE=/etc/regent-clients/shop/databases/app/app/pg_service psql service=shop -At -c 'SELECT current_user'"},
+	"quorum": {on: onAdmin, till: true, text: "regent list", says: "…| Quorum Standby | streaming |…\n…| Quorum Standby | streaming |…"},
+	"sites-listed": {on: onPg1, till: true, text: "regent list",
+		says: "…\n| Site  | Member |…\n| east  | pg1    |…\n| north | pg3    |…\n| west  | pg2    |…"},
+	"sites-survive": {on: onPg1, till: true, text: "regent why", says: "…\nIf the site east were lost (survives): …\n" +
+		"If the site north were lost (survives): …\nIf the site west were lost (survives): …"},
+	"upgraded-backup": {on: onPg1, till: true, text: "runuser -u postgres -- pgbackrest --stanza=shop info",
+		says: "stanza: shop\n    status: ok\n…db (prior)\n…full backup: …\n…db (current)\n…full backup: …"},
+	"all-vote": {on: onPg1, till: true, text: votersAndMembers,
+		says: "…" + threeVote + "…\n| pg1 … | Leader | running …\n| pg2 … | streaming …\n| pg3 … | streaming …"},
+	"pg3-is-back":   {on: onPg1, till: true, text: votersAndMembers, says: "…" + threeVote + "…\n| pg1 …\n| pg2 …\n| pg3 … | streaming |…"},
+	"witness-votes": {on: onPg1, till: true, text: votersAndMembers, says: "…| witness |…" + threeVote + "…| streaming |…"},
 }
 
 const (
