@@ -130,10 +130,13 @@ func TestEachUnwrittenStepHasItsPlace(t *testing.T) {
 	for name, page := range manualPages(t) {
 		for _, b := range page {
 			scripts[name] += b.text
-			if step := strings.Join(b.args, " "); b.do == "test" {
-				if marked[step] = true; unwritten[step].text == "" {
-					t.Errorf("%s: no step is named %q", b, step)
-				}
+			if b.do != "test" {
+				continue
+			}
+			step := strings.Join(b.args, " ")
+			marked[step] = true
+			if unwritten[step].text == "" {
+				t.Errorf("%s: no step is named %q", b, step)
 			}
 		}
 	}
