@@ -8,7 +8,7 @@
 # can't read root's home. Other users download to $XDG_CACHE_HOME/regent or ~/.cache/regent.
 set -euo pipefail
 
-readonly version=4.18 # also in chaos/internal/s3server/s3server.go
+readonly version=4.18 # also in chaos/machines/s3server.go
 
 say() { printf 's3-server: %s\n' "$*" >&2; }
 found() { [[ -x $1 ]] && printf '%s\n' "$1"; }

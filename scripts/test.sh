@@ -370,7 +370,7 @@ section_migration() { clusters ./chaos/e2e/stores TestAMoveBetweenStoresUnderAWr
 readonly LIVE=${LIVE:-3} LIVE_TIMEOUT=4h
 # The slowest packages start first, so that none runs alone at the end. The failure table's watcher needs a core, so
 # it runs together with the packages that wait most.
-readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/client/stores ./chaos/e2e/manual ./pgmgr/servertest ./chaos/hosts ./chaos/e2e/stores ./internal/sandbox/demo ./chaos/e2e/web ./chaos/e2e/clients)
+readonly LONG=(./chaos/live ./chaos/e2e/interop ./chaos/e2e/cli ./chaos/e2e/cutover ./chaos/e2e/archive ./chaos/e2e/synchronous ./internal/agent/livetest ./dcs/etcd3 ./dcs/consul ./pgmgr/keeper ./internal/client/stores ./chaos/e2e/manual ./pgmgr/servertest ./chaos/testbed ./chaos/e2e/stores ./internal/sandbox/demo ./chaos/e2e/web ./chaos/e2e/clients)
 live_packages() {
 	go list "${LONG[@]}"
 	except "${RACED[@]}" "${PURE[@]}" "${LONG[@]}" ./chaos/archtest <<<./...

@@ -24,11 +24,11 @@ func Exceptions() []Exception {
 			Reason: "it is the TestMain of other packages: it re-runs the test program as another user and ends with its exit code",
 		},
 		{
-			Rule: "library-output", Path: "chaos/hosts/enter.go",
+			Rule: "library-output", Path: "chaos/testbed/enter.go",
 			Reason: "it re-runs the program that calls it, which goes on reading and writing where it did",
 		},
 		{
-			Rule: "vocabulary", Path: "chaos/hosts/segment.go",
+			Rule: "vocabulary", Path: "chaos/testbed/segment.go",
 			Reason: "a bridge's port names the bridge so in the netlink library",
 		},
 		{

@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -139,7 +139,7 @@ func (m *meter) read(n *sandbox.Node) reading {
 	all, servers := n.Find(sandbox.Whole), n.Find(sandbox.Server)
 	r := reading{at: time.Now()}
 	for _, pid := range all {
-		used := 1000 * chaos.FamilyCPU([]int{pid}).Seconds()
+		used := 1000 * testbed.FamilyCPU([]int{pid}).Seconds()
 		switch {
 		case slices.Contains(m.others, pid):
 			r.other += used
@@ -217,7 +217,7 @@ func (m *meter) measure(ctx context.Context, window time.Duration) (map[string]f
 		}
 	}
 	for _, pid := range append(m.leader.Find(sandbox.Agent), m.leader.Find(sandbox.Keeper)...) {
-		resident, anonymous, _, failed := chaos.ProcessUsage(pid)
+		resident, anonymous, _, failed := testbed.ProcessUsage(pid)
 		values[Resident], values[Anonymous], err = values[Resident]+resident, values[Anonymous]+anonymous, errors.Join(err, failed)
 	}
 	return values, err

@@ -7,15 +7,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // Results are the raw results of a run.
 type Results struct {
-	Machine chaos.Machine `json:"machine"`
+	Machine testbed.Machine `json:"machine"`
 	// Patroni is its name with its version.
 	Patroni string `json:"patroni"`
 	// Build is a digest of regent and regent-keeper. Their version does not tell two changed trees apart.

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -120,7 +119,7 @@ func (r Results) routerGoals() (goals []goal) {
 	_, _, takeoverAfter := live.Slow.Timings(sandbox.Etcd3Store) // its default is retry_timeout
 	limit, took := takeoverAfter+time.Second, c.median(ways.Router)
 	return append(goals, goal{"A silent host in synchronous and failsafe mode, through the router",
-		"`takeover_after` + 1 s = " + chaos.Seconds(limit), chaos.Seconds(took), took <= limit, []Cell{c}})
+		"`takeover_after` + 1 s = " + live.Seconds(limit), live.Seconds(took), took <= limit, []Cell{c}})
 }
 
 // value is the median of a figure that is no outage.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
+	"github.com/pgregent/regent/chaos/live"
 )
 
 // The windows in which a cost is measured are multiples of loop_wait. The long one is for a new database.
@@ -89,7 +89,7 @@ func (c Cell) once() string {
 	case outage == 0:
 		return notMeasured
 	default:
-		return chaos.Seconds(outage)
+		return live.Seconds(outage)
 	}
 }
 
@@ -99,7 +99,7 @@ func (r Results) growthTable() []byte {
 		"|---|---|---|---|---|---|---|\n")
 	for _, e := range growthEvents() {
 		a, b := r.cell(regent, grown, e.name), r.cell(patroni, grown, e.name)
-		chaos.Printf(&w, "| %s | %s | %s | %s | %s | %s | %s |\n",
+		live.Printf(&w, "| %s | %s | %s | %s | %s | %s | %s |\n",
 			e.title, a.cpuText(), b.cpuText(), a.memoryText(), b.memoryText(), a.once(), b.once())
 	}
 	return w.Bytes()
@@ -108,16 +108,16 @@ func (r Results) growthTable() []byte {
 // costTable is for a new database.
 func (r Results) costTable() []byte {
 	var w bytes.Buffer
-	chaos.Printf(&w, "| What | Regent on etcd | %s on etcd | The cluster of `regent init` |\n|---|---|---|---|\n", r.Patroni)
+	live.Printf(&w, "| What | Regent on etcd | %s on etcd | The cluster of `regent init` |\n|---|---|---|---|\n", r.Patroni)
 	a, b, c := r.cell(regent, grown, cost), r.cell(patroni, grown, cost), r.cell(regent, ofInit, cost)
 	row := func(what string, text func(Cell) string) {
-		chaos.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
+		live.Printf(&w, "| %s | %s | %s | %s |\n", what, text(a), text(b), text(c))
 	}
 	row("The leader's CPU time (PostgreSQL's share)", Cell.cpuText)
 	row("A standby's CPU time", func(c Cell) string { return c.figure("%.1f", c.value(StandbyCPU)) })
 	row("For comparison, all else that the leader's PostgreSQL does", func(c Cell) string { return c.figure("%.1f", c.value(OtherCPU)) })
 	row("The leader's memory (anonymous)", Cell.memoryText)
-	chaos.Printf(&w, "| Requests of three members to etcd in a minute | %s | %s | |\n",
+	live.Printf(&w, "| Requests of three members to etcd in a minute | %s | %s | |\n",
 		a.figure("%.0f", a.value(Requests)), b.figure("%.0f", b.value(Requests)))
 	return w.Bytes()
 }

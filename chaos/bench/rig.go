@@ -10,9 +10,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -25,7 +25,7 @@ type rig struct {
 
 // cluster is three members on etcd.
 type cluster struct {
-	*hosts.Site
+	*testbed.Testbed
 	app    *ways.Application // nil without Options.Ways
 	leader *sandbox.Node     // the first one
 }
@@ -44,7 +44,7 @@ func (o rig) with(ctx context.Context, set sandbox.Options, body func(*cluster) 
 			return err
 		}
 	}
-	c.Site, err = hosts.Raise(ctx, hosts.Options{
+	c.Testbed, err = testbed.New(ctx, testbed.Options{
 		Dir: filepath.Join(dir, "a"), Cluster: set, Program: o.Program, Store: sandbox.Etcd3Store, Application: true,
 	})
 	if err != nil {

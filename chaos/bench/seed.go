@@ -13,7 +13,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
@@ -52,8 +52,8 @@ func (o rig) seedOf(ctx context.Context, size Size) (seed, error) {
 
 // freshMemory mounts an empty tmpfs, which ends with the namespace of the hosts at the latest.
 func freshMemory(dir string) error {
-	if !hosts.Inside() {
-		return hosts.ErrUnavailable
+	if !testbed.Inside() {
+		return testbed.ErrUnavailable
 	}
 	_ = syscall.Unmount(dir, syscall.MNT_DETACH) // at first there is none
 	return errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("seed", dir, "tmpfs", 0, "mode=0700"))

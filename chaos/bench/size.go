@@ -147,7 +147,7 @@ func (c *cluster) timeSwitchover(ctx context.Context, t *measurement) error {
 		return nil
 	}
 	_, err := c.leader.Ask(ctx, "CHECKPOINT")
-	if err = errors.Join(err, c.app.Start(ctx, c.Site)); err != nil {
+	if err = errors.Join(err, c.app.Start(ctx, c.Testbed)); err != nil {
 		return err
 	}
 	clients := c.app.Connect(ctx)

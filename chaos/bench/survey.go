@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -159,7 +158,7 @@ func verdict(name string, all []measurement) (err error) {
 		case t.Err != nil:
 			err = errors.Join(err, t.Err)
 		case t.Program == sandbox.Regent && t.Outcome == live.Broken:
-			err = errors.Join(err, fmt.Errorf("%w: %s: %s", chaos.ErrViolation, name, t.Failure()))
+			err = errors.Join(err, fmt.Errorf("%w: %s: %s", live.ErrViolation, name, t.Failure()))
 		}
 	}
 	return err

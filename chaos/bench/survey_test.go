@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -46,7 +45,7 @@ func TestACellShowsTheWorstHarm(t *testing.T) {
 
 func TestOnlyRegentIsHeldToItsGuarantees(t *testing.T) {
 	for agent, want := range map[sandbox.Program]bool{sandbox.Regent: true, sandbox.Patroni: false} {
-		if err := verdict("row", []measurement{{Program: agent, Outcome: live.Broken}}); errors.Is(err, chaos.ErrViolation) != want {
+		if err := verdict("row", []measurement{{Program: agent, Outcome: live.Broken}}); errors.Is(err, live.ErrViolation) != want {
 			t.Errorf("%s: %v", agent, err)
 		}
 	}

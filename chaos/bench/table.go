@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
 )
@@ -58,7 +57,7 @@ func (c Cell) harm() (lines []string) {
 		worst.Lost, worst.Two = max(worst.Lost, t.Lost), max(worst.Two, t.Two)
 	}
 	if worst.Two > 0 {
-		lines = append(lines, "**two primaries for "+chaos.Seconds(worst.Two)+"**")
+		lines = append(lines, "**two primaries for "+live.Seconds(worst.Two)+"**")
 	}
 	if worst.Lost > 0 {
 		lines = append(lines, fmt.Sprintf("**rows lost: %d**", worst.Lost))
@@ -73,20 +72,20 @@ const notMeasured = "**not measured**"
 
 // text is the cell in a table, as one client saw it. The short form leaves out the range and the server's outage.
 func (c Cell) text(w ways.Way, short bool) string {
-	lines := []string{chaos.Seconds(c.median(w))}
+	lines := []string{live.Seconds(c.median(w))}
 	switch all := c.outages(w); {
 	case len(all) == 0:
 		lines = []string{notMeasured}
 	case len(all) == 1:
 		lines = append(lines, "one trial")
 	case !short:
-		lines = append(lines, fmt.Sprintf("%d trials: %s to %s", len(all), chaos.Seconds(all[0]), chaos.Seconds(all[len(all)-1])))
+		lines = append(lines, fmt.Sprintf("%d trials: %s to %s", len(all), live.Seconds(all[0]), live.Seconds(all[len(all)-1])))
 	}
 	if short {
 		return strings.Join(append(lines, c.harm()...), ", ")
 	}
 	if w != server && c.median(server) > 0 {
-		lines = append(lines, "at the server: "+chaos.Seconds(c.median(server)))
+		lines = append(lines, "at the server: "+live.Seconds(c.median(server)))
 	}
 	return strings.Join(append(lines, c.harm()...), "<br>")
 }
@@ -97,9 +96,9 @@ func (c Cell) seenBy(w ways.Way) string {
 	case c.median(w) == 0:
 		return notMeasured
 	case ended == 0:
-		return chaos.Seconds(c.median(w)) + "<br>session kept"
+		return live.Seconds(c.median(w)) + "<br>session kept"
 	default:
-		return fmt.Sprintf("%s<br>errors: %d", chaos.Seconds(c.median(w)), errors)
+		return fmt.Sprintf("%s<br>errors: %d", live.Seconds(c.median(w)), errors)
 	}
 }
 
@@ -167,14 +166,14 @@ func (r Results) byWay(database string, events []event, all []ways.Way) []byte {
 	var w bytes.Buffer
 	w.WriteString("| Event | At the server |")
 	for _, way := range all {
-		chaos.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
+		live.Printf(&w, " %s%s |", strings.ToUpper(string(way[:1])), way[1:])
 	}
-	chaos.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(all)))
+	live.Printf(&w, "\n|---|---|%s\n", strings.Repeat("---|", len(all)))
 	for _, e := range events {
 		c := r.cell(regent, database, e.name)
-		chaos.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
+		live.Printf(&w, "| %s | %s |", e.title, c.text(server, false))
 		for _, way := range all {
-			chaos.Printf(&w, " %s |", c.seenBy(way))
+			live.Printf(&w, " %s |", c.seenBy(way))
 		}
 		w.WriteString("\n")
 	}
@@ -183,7 +182,7 @@ func (r Results) byWay(database string, events []event, all []ways.Way) []byte {
 
 func (r Results) comparison() []byte {
 	var w bytes.Buffer
-	chaos.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
+	live.Printf(&w, "| Event | Database | Regent | %s | Bare PostgreSQL |\n|---|---|---|---|---|\n", r.Patroni)
 	for _, p := range compared() {
 		for _, e := range p.events {
 			text := func(subject string) string { return r.cell(subject, p.database, e.name).text(ways.MultiHost, false) }
@@ -191,7 +190,7 @@ func (r Results) comparison() []byte {
 			if e.floor != "" {
 				floor = text(bare)
 			}
-			chaos.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
+			live.Printf(&w, "| %s | %s | %s | %s | %s |\n", e.title, p.database, text(regent), text(patroni), floor)
 		}
 	}
 	return w.Bytes()

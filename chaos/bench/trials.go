@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -133,13 +133,13 @@ func (r *runner) series(ctx context.Context, c Case) (all []measurement) {
 		}
 		// Each trial meets the agents and the health checks at another point of their cycle.
 		t := r.trial(ctx, c, time.Second*time.Duration(i)/time.Duration(c.Trials))
-		t.Load = chaos.LoadAverage()
+		t.Load = testbed.LoadAverage()
 		all = append(all, t)
 		if t.Err != nil || t.Outcome == live.Broken && r.Program == sandbox.Regent { // Patroni is not held to Regent's guarantees
 			failures++
 			r.close()
 		}
-		chaos.Printf(r.Out, "%s %-36s trial %d of %d took %.0f s, load %.1f: %s\n",
+		live.Printf(r.Out, "%s %-36s trial %d of %d took %.0f s, load %.1f: %s\n",
 			time.Now().Format(time.TimeOnly), c.Name, i+1, c.Trials, time.Since(began).Seconds(), t.Load, t.progress())
 	}
 	return all
@@ -152,9 +152,9 @@ func (t measurement) progress() string {
 			parts = append(parts, fmt.Sprintf(format, args...))
 		}
 	}
-	add(t.Outage > 0 && t.Script == "", "outage %s", chaos.Seconds(t.Outage)) // only a script counts rows
-	add(t.Outage > 0 && t.Script != "", "outage %s, %d rows lost", chaos.Seconds(cmp.Or(t.AfterPowerOn, t.Outage)), t.Lost)
-	add(t.Two > 0, "two primaries for %s", chaos.Seconds(t.Two))
+	add(t.Outage > 0 && t.Script == "", "outage %s", live.Seconds(t.Outage)) // only a script counts rows
+	add(t.Outage > 0 && t.Script != "", "outage %s, %d rows lost", live.Seconds(cmp.Or(t.AfterPowerOn, t.Outage)), t.Lost)
+	add(t.Two > 0, "two primaries for %s", live.Seconds(t.Two))
 	add(t.Clients != nil, "%v", t.Clients)
 	add(t.Values != nil, "%s", t.valuesText())
 	add(t.Production != nil, "%s", t.Production)

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Figure is a quantity that is measured during a fault and can be given a limit.
@@ -136,7 +136,7 @@ func (v *Verdict) judgeBounds(e Evidence) {
 func (e Evidence) asPrimary(node string) time.Duration {
 	from, to, seen := time.Duration(0), time.Duration(0), false
 	for _, s := range slices.Concat(e.WatcherSpans, e.WriterSpans) {
-		if s.Node != node || s.Role != history.Primary || s.LastAnswered < e.From || s.FirstSent > e.To {
+		if s.Node != node || s.Role != workload.Primary || s.LastAnswered < e.From || s.FirstSent > e.To {
 			continue
 		}
 		if !seen || s.FirstSent < from {
@@ -151,9 +151,9 @@ func (e Evidence) asPrimary(node string) time.Duration {
 }
 
 // together is the length of the union of proven overlaps.
-func together(overlaps []history.Overlap) time.Duration {
+func together(overlaps []workload.Overlap) time.Duration {
 	sorted := slices.Clone(overlaps)
-	slices.SortFunc(sorted, func(a, b history.Overlap) int { return int(a.From - b.From) })
+	slices.SortFunc(sorted, func(a, b workload.Overlap) int { return int(a.From - b.From) })
 	total, end := time.Duration(0), time.Duration(0)
 	for _, o := range sorted {
 		if o.To > end {

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Evidence holds the observations of one fault, and the guarantees that apply to it.
@@ -23,23 +23,23 @@ type Evidence struct {
 	Members []string
 	// Writes is the writer's log from its beginning; WriterSpans and WatcherSpans are when
 	// members were seen in which role.
-	Writes                    history.Writes
-	WriterSpans, WatcherSpans []history.Span
+	Writes                    workload.Writes
+	WriterSpans, WatcherSpans []workload.Span
 	// Present are the rows that are in the table at To, sorted.
 	Present []int64
 	// Others are the additional writers, whose outage is not measured.
 	Others []Testimony
 	// Lists is the history of list operations, if any. It is recorded only in modes that must lose no acknowledged write.
-	Lists []history.ListOp
+	Lists []workload.ListOp
 	// LostBefore are rows that an earlier fault's verdict reported lost, sorted.
 	LostBefore []int64
 	// MayLose allows the loss of acknowledged rows, as when an asynchronous primary dies.
 	MayLose bool
 	// Freezes are the intervals in which whole nodes were frozen.
-	Freezes []history.Freeze
+	Freezes []workload.Freeze
 	// Mute holds the intervals in which only a member's PostgreSQL was frozen. It could not be polled then, and accepted
 	// no writes.
-	Mute []history.Freeze
+	Mute []workload.Freeze
 	// Takeovers are the early takeovers of synchronous mode, before the leader's lease has ended.
 	Takeovers []Takeover
 	// MaxOutage is the longest outage that is allowed; zero: any.
@@ -69,8 +69,8 @@ type Evidence struct {
 type Testimony struct {
 	// Who names the writer in messages.
 	Who    string
-	Writes history.Writes
-	Spans  []history.Span
+	Writes workload.Writes
+	Spans  []workload.Span
 	// Present are its rows that are there at To, LostBefore those that an earlier fault's verdict
 	// reported lost. Both are sorted.
 	Present, LostBefore []int64
@@ -124,14 +124,14 @@ func (v Violation) String() string { return string(v.Kind) + ": " + v.Text }
 // Verdict is the result of checking the evidence.
 type Verdict struct {
 	// Outage is the longest time without an acknowledged insert.
-	Outage history.Gap
+	Outage workload.Gap
 	// Lost are the acknowledged rows that went missing in this fault, allowed or not.
-	Lost []history.Ack
+	Lost []workload.Ack
 	// LostOf holds the lost rows of the other writers, by Testimony.Who.
-	LostOf map[string][]history.Ack
+	LostOf map[string][]workload.Ack
 	// Overlaps are proven times with two primaries; Doubts are pairs of observations too
 	// close to each other to tell.
-	Overlaps, Doubts []history.Overlap
+	Overlaps, Doubts []workload.Overlap
 	// Two is how long there provably were two or more primaries.
 	Two time.Duration
 	// Deposed is how long the old primary kept running after a takeover, without acknowledging writes.
@@ -203,10 +203,10 @@ func (v *Verdict) judgeRoles(e Evidence) {
 	for _, f := range e.Freezes {
 		spans = f.Cut(spans)
 	}
-	spans = slices.DeleteFunc(spans, func(s history.Span) bool {
-		return s.Role != history.Primary || s.LastAnswered < e.From || s.FirstSent > e.To
+	spans = slices.DeleteFunc(spans, func(s workload.Span) bool {
+		return s.Role != workload.Primary || s.LastAnswered < e.From || s.FirstSent > e.To
 	})
-	for _, o := range history.Overlaps(spans) {
+	for _, o := range workload.Overlaps(spans) {
 		if !o.Proven {
 			v.Doubts = append(v.Doubts, o)
 			continue
@@ -229,9 +229,9 @@ func (v *Verdict) judgeRoles(e Evidence) {
 
 // window reports whether an overlap lies within MaxThaw after a thaw. Only a poll that was sent after MaxThaw proves a
 // longer overlap, because the moment at which a poll was executed is unknown.
-func (e Evidence) window(o history.Overlap) (Window, bool) {
+func (e Evidence) window(o workload.Overlap) (Window, bool) {
 	for _, f := range e.Freezes {
-		for _, p := range [][2]history.Span{{o.A, o.B}, {o.B, o.A}} {
+		for _, p := range [][2]workload.Span{{o.A, o.B}, {o.B, o.A}} {
 			thawed, other := p[0], p[1]
 			if thawed.Node != f.Node || thawed.FirstSent < f.To || other.FirstAnswered > f.To+MaxThaw {
 				continue
@@ -252,7 +252,7 @@ func (v *Verdict) judgeRows(e Evidence) {
 	v.Lost = v.judgeWriter(e, Testimony{Writes: e.Writes, Present: e.Present, LostBefore: e.LostBefore}, e.MayLose)
 	for _, o := range e.Others {
 		if v.LostOf == nil {
-			v.LostOf = map[string][]history.Ack{}
+			v.LostOf = map[string][]workload.Ack{}
 		}
 		// A writer on the host of a second primary may write there, and those rows are lost.
 		v.LostOf[o.Who] = v.judgeWriter(e, o, e.MayLose || e.MayBeTwo)
@@ -260,7 +260,7 @@ func (v *Verdict) judgeRows(e Evidence) {
 }
 
 // judgeWriter compares a writer's acknowledged rows with those that remain, and returns the rows that this fault lost.
-func (v *Verdict) judgeWriter(e Evidence, t Testimony, mayLose bool) (lost []history.Ack) {
+func (v *Verdict) judgeWriter(e Evidence, t Testimony, mayLose bool) (lost []workload.Ack) {
 	for _, a := range t.Writes.Missing(t.Present) {
 		if _, known := slices.BinarySearch(t.LostBefore, a.Seq); !known && a.Acked <= e.To {
 			lost = append(lost, a)
@@ -302,11 +302,11 @@ func (e Evidence) watched(member string) (rate float64, blind time.Duration) {
 		if to <= from {
 			return
 		}
-		r, b := history.Rate(e.WatcherSpans, member, from, to)
+		r, b := workload.Rate(e.WatcherSpans, member, from, to)
 		looks, awake, blind = looks+r*(to-from).Seconds(), awake+to-from, max(blind, b)
 	}
 	still := slices.SortedFunc(slices.Values(slices.Concat(e.Freezes, e.Mute)),
-		func(a, b history.Freeze) int { return cmp.Compare(a.From, b.From) })
+		func(a, b workload.Freeze) int { return cmp.Compare(a.From, b.From) })
 	for _, f := range still {
 		if f.Node == member {
 			piece(min(f.From, e.To))

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 func TestPlantedViolationsAreCaughtAndInnocenceIsNot(t *testing.T) {
@@ -80,8 +80,8 @@ func TestObservationsTooCloseToTellAreDoubtsNotConvictions(t *testing.T) {
 func TestWatcherAndWriterTogetherProveTwoPrimaries(t *testing.T) {
 	e := story()
 	// The watcher did not see a's write, and the writer did not see b. Only both together show the overlap.
-	e.WriterSpans = append(e.WriterSpans, history.Span{
-		Node: "a", Role: history.Primary, Conn: 3, Sightings: 2, Writes: 2,
+	e.WriterSpans = append(e.WriterSpans, workload.Span{
+		Node: "a", Role: workload.Primary, Conn: 3, Sightings: 2, Writes: 2,
 		FirstSent: 4 * time.Second, FirstAnswered: 4100 * time.Millisecond,
 		LastSent: 4200 * time.Millisecond, LastAnswered: 4300 * time.Millisecond,
 	})

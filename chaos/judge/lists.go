@@ -8,7 +8,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 const (
@@ -32,7 +32,7 @@ const orderTimeout = 20 * time.Second
 // past its lease may return stale data for MaxThaw. A primary that was replaced by an early takeover may do so until
 // its lease would have ended.
 func (v *Verdict) judgeLists(e Evidence) {
-	byKey := map[int64][]history.ListOp{}
+	byKey := map[int64][]workload.ListOp{}
 	for _, op := range e.Lists {
 		byKey[op.Key] = append(byKey[op.Key], op)
 	}
@@ -48,20 +48,20 @@ func (v *Verdict) judgeLists(e Evidence) {
 // list is the history of one list.
 type list struct {
 	key       int64
-	freezes   []history.Freeze
+	freezes   []workload.Freeze
 	takeovers []Takeover
 	// attempted holds every value that a client tried to append. True means acknowledged.
 	attempted map[int64]bool
 }
 
-func (l *list) judge(ops []history.ListOp) (found []Violation) {
+func (l *list) judge(ops []workload.ListOp) (found []Violation) {
 	l.attempted = map[int64]bool{}
 	for _, op := range ops {
 		if op.Append != 0 {
 			l.attempted[op.Append] = !op.Unknown
 		}
 	}
-	var primaries, replicas []history.ListOp
+	var primaries, replicas []workload.ListOp
 	longest := []int64{}
 	for _, op := range ops {
 		if op.Unknown {
@@ -92,7 +92,7 @@ func (l *list) judge(ops []history.ListOp) (found []Violation) {
 }
 
 // strange describes what makes an answer impossible, regardless of the other operations.
-func (l *list) strange(op history.ListOp) string {
+func (l *list) strange(op workload.ListOp) string {
 	seen := map[int64]bool{}
 	for _, value := range op.Values {
 		if _, ok := l.attempted[value]; !ok {
@@ -111,15 +111,15 @@ func (l *list) acknowledged(values []int64) []int64 {
 }
 
 // thawing reports whether the member answered during or right after a freeze.
-func (l *list) thawing(op history.ListOp) bool {
-	return slices.ContainsFunc(l.freezes, func(f history.Freeze) bool {
+func (l *list) thawing(op workload.ListOp) bool {
+	return slices.ContainsFunc(l.freezes, func(f workload.Freeze) bool {
 		return f.Node == op.Node && op.Answered >= f.From && op.Sent <= f.To+MaxThaw
 	})
 }
 
 // backwards describes a replica's answer that is not an earlier state of the list, or is older than a previous answer
 // on the same connection.
-func (l *list) backwards(replicas []history.ListOp, longest []int64) string {
+func (l *list) backwards(replicas []workload.ListOp, longest []int64) string {
 	seen := map[int]int{}
 	for _, op := range replicas {
 		n := len(op.Values)
@@ -137,7 +137,7 @@ func (l *list) backwards(replicas []history.ListOp, longest []int64) string {
 }
 
 // disorder returns a message if no order of the operations explains the answers.
-func (l *list) disorder(primaries []history.ListOp) string {
+func (l *list) disorder(primaries []workload.ListOp) string {
 	clients := map[int]int{} // porcupine wants them to count from 0
 	var ops []porcupine.Operation
 	for _, op := range primaries {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Planted is evidence with a known verdict.
@@ -48,8 +48,8 @@ func PlantedEvidence() []Planted {
 			e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3001*time.Millisecond, 3002*time.Millisecond
 		}, TwoPrimaries),
 		plant("a single look at a second primary", func(e *Evidence) {
-			e.WatcherSpans = append(e.WatcherSpans, history.Span{
-				Node: "c", Role: history.Primary, Conn: 9, Sightings: 1,
+			e.WatcherSpans = append(e.WatcherSpans, workload.Span{
+				Node: "c", Role: workload.Primary, Conn: 9, Sightings: 1,
 				FirstSent: 4 * time.Second, FirstAnswered: 4001 * time.Millisecond,
 				LastSent: 4 * time.Second, LastAnswered: 4001 * time.Millisecond,
 			})
@@ -72,14 +72,14 @@ func PlantedEvidence() []Planted {
 		plant("a row from nowhere", func(e *Evidence) { e.Present = append(e.Present, 100_000) }, ForeignRows),
 		plant("too long an outage", func(e *Evidence) { e.MaxOutage = 900 * time.Millisecond }, LongOutage),
 		plant("an outage without an end", func(e *Evidence) {
-			e.Writes.Acks = slices.DeleteFunc(e.Writes.Acks, func(a history.Ack) bool { return a.Acked > 2*time.Second })
+			e.Writes.Acks = slices.DeleteFunc(e.Writes.Acks, func(a workload.Ack) bool { return a.Acked > 2*time.Second })
 		}, LongOutage),
 		plant("a member that never came back", func(e *Evidence) { e.Trouble = "a doesn't stream" }, NotWhole),
 		plant("rows that nobody could read", func(e *Evidence) { e.Unread, e.Present = true, nil }, NotWhole),
 		plant("a frozen primary that writes on when it is thawed, for 40 ms", func(e *Evidence) { thawed(e, 40*time.Millisecond) }),
 		plant("a frozen primary that writes on when it is thawed, for 60 ms", func(e *Evidence) { thawed(e, 60*time.Millisecond) }, TwoPrimaries),
 		plant("a primary that was said to be frozen only before", func(e *Evidence) {
-			e.Freezes = []history.Freeze{{Node: "a", From: 1200 * time.Millisecond, To: 1300 * time.Millisecond}}
+			e.Freezes = []workload.Freeze{{Node: "a", From: 1200 * time.Millisecond, To: 1300 * time.Millisecond}}
 			e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3001*time.Millisecond, 3002*time.Millisecond
 		}, TwoPrimaries),
 		plant("a watcher that slept", func(e *Evidence) {
@@ -145,8 +145,8 @@ func plantedFigures(plant func(string, func(*Evidence), ...Kind) Planted) []Plan
 	two := func(e *Evidence) { // a and c are primaries with b from 3.001 s to 3.5 s, and only c until 4 s
 		e.MayBeTwo = true
 		e.WatcherSpans[0].LastSent, e.WatcherSpans[0].LastAnswered = 3500*time.Millisecond, 3501*time.Millisecond
-		e.WatcherSpans = append(e.WatcherSpans, history.Span{
-			Node: "c", Role: history.Primary, Conn: 9, Sightings: 100, FirstSent: 3200 * time.Millisecond, FirstAnswered: 3201 * time.Millisecond,
+		e.WatcherSpans = append(e.WatcherSpans, workload.Span{
+			Node: "c", Role: workload.Primary, Conn: 9, Sightings: 100, FirstSent: 3200 * time.Millisecond, FirstAnswered: 3201 * time.Millisecond,
 			LastSent: 4 * time.Second, LastAnswered: 4001 * time.Millisecond,
 		})
 	}
@@ -179,7 +179,7 @@ func plantedFigures(plant func(string, func(*Evidence), ...Kind) Planted) []Plan
 // old connections for goesOn. That is how a suspended host looks to a watcher.
 func thawed(e *Evidence, goesOn time.Duration) {
 	const dies, thaws = 2 * time.Second, 4 * time.Second
-	e.Freezes = []history.Freeze{{Node: "a", From: dies, To: thaws}}
+	e.Freezes = []workload.Freeze{{Node: "a", From: dies, To: thaws}}
 	old := &e.WatcherSpans[0]
 	old.LastSent, old.LastAnswered = thaws+goesOn, thaws+goesOn+time.Millisecond
 	old.Sightings += int(goesOn / (5 * time.Millisecond))
@@ -189,7 +189,7 @@ func thawed(e *Evidence, goesOn time.Duration) {
 // hangs removes the polls of a from 2 s to 5 s, and records the given member's PostgreSQL as frozen for that time.
 func hangs(e *Evidence, member string) {
 	const since, until = 2 * time.Second, 5 * time.Second
-	e.Mute = []history.Freeze{{Node: member, From: since, To: until}}
+	e.Mute = []workload.Freeze{{Node: member, From: since, To: until}}
 	down := &e.WatcherSpans[1]
 	down.FirstSent, down.FirstAnswered = until, until+time.Millisecond
 	down.Sightings = int((e.To - until) / (5 * time.Millisecond))
@@ -199,8 +199,8 @@ func hangs(e *Evidence, member string) {
 // every 10 ms and a poll every 5 ms.
 func story() Evidence {
 	const dies, takesOver, ends = 2 * time.Second, 3 * time.Second, 6 * time.Second
-	span := func(node string, role history.Role, conn int, from, to time.Duration) history.Span {
-		return history.Span{
+	span := func(node string, role workload.Role, conn int, from, to time.Duration) workload.Span {
+		return workload.Span{
 			Node: node, Role: role, Conn: conn, FirstSent: from, FirstAnswered: from + time.Millisecond,
 			LastSent: to - time.Millisecond, LastAnswered: to, Sightings: int((to - from) / (5 * time.Millisecond)),
 			MaxGap: 6 * time.Millisecond, Writes: 1,
@@ -209,12 +209,12 @@ func story() Evidence {
 	e := Evidence{
 		Fault: "kill of a", From: time.Second, To: ends, Members: []string{"a", "b", "c"},
 		MaxOutage: 1500 * time.Millisecond, MinRate: 100,
-		WatcherSpans: []history.Span{
-			span("a", history.Primary, 1, 0, dies), span("a", history.Down, 0, dies, ends),
-			span("b", history.Replica, 1, 0, takesOver), span("b", history.Primary, 1, takesOver, ends),
-			span("c", history.Replica, 1, 0, ends),
+		WatcherSpans: []workload.Span{
+			span("a", workload.Primary, 1, 0, dies), span("a", workload.Down, 0, dies, ends),
+			span("b", workload.Replica, 1, 0, takesOver), span("b", workload.Primary, 1, takesOver, ends),
+			span("c", workload.Replica, 1, 0, ends),
 		},
-		WriterSpans: []history.Span{span("a", history.Primary, 1, 0, dies), span("b", history.Primary, 2, takesOver, ends)},
+		WriterSpans: []workload.Span{span("a", workload.Primary, 1, 0, dies), span("b", workload.Primary, 2, takesOver, ends)},
 	}
 	seq := int64(0)
 	for at := time.Duration(0); at < ends; at += 10 * time.Millisecond {
@@ -226,7 +226,7 @@ func story() Evidence {
 			continue
 		}
 		seq++
-		e.Writes.Acks = append(e.Writes.Acks, history.Ack{Seq: seq, Node: node, Sent: at, Acked: at + time.Millisecond})
+		e.Writes.Acks = append(e.Writes.Acks, workload.Ack{Seq: seq, Node: node, Sent: at, Acked: at + time.Millisecond})
 		e.Present = append(e.Present, seq)
 	}
 	e.Writes.Next = seq + 1

@@ -3,7 +3,7 @@ package judge
 import (
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // plantedLists returns valid and invalid list histories around the failover of story.
@@ -52,11 +52,11 @@ func plantedLists(plant func(name string, change func(e *Evidence), want ...Kind
 const milli = time.Millisecond
 
 // lists builds a history of list operations.
-type lists struct{ ops []history.ListOp }
+type lists struct{ ops []workload.ListOp }
 
 // add records an append by a new client, acknowledged a millisecond later.
-func (l *lists) add(at int, value int64, unknown bool, values ...int64) *history.ListOp {
-	l.ops = append(l.ops, history.ListOp{
+func (l *lists) add(at int, value int64, unknown bool, values ...int64) *workload.ListOp {
+	l.ops = append(l.ops, workload.ListOp{
 		Client: int(value), Key: 1, Append: value, Unknown: unknown, Values: values, Node: "a",
 		Sent: time.Duration(at) * milli, Answered: time.Duration(at+1) * milli,
 	})
@@ -64,7 +64,7 @@ func (l *lists) add(at int, value int64, unknown bool, values ...int64) *history
 }
 
 func (l *lists) read(client int, node string, replica bool, at int, values ...int64) {
-	l.ops = append(l.ops, history.ListOp{
+	l.ops = append(l.ops, workload.ListOp{
 		Client: 100 + client, Key: 1, Values: values, Node: node, Conn: client, Replica: replica,
 		Sent: time.Duration(at) * milli, Answered: time.Duration(at+1) * milli,
 	})

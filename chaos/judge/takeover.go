@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Takeover records that the leader key was taken From a member At some time. That member may stay out of recovery Until
@@ -15,12 +15,12 @@ type Takeover struct {
 }
 
 // deposed reports whether an overlap falls within a takeover.
-func (e Evidence) deposed(o history.Overlap) bool {
+func (e Evidence) deposed(o workload.Overlap) bool {
 	for _, t := range e.Takeovers {
 		if o.From < t.At || o.To > t.Until || o.A.Node != t.From && o.B.Node != t.From {
 			continue
 		}
-		late := func(a history.Ack) bool { return a.Node == t.From && a.Sent >= o.From && a.Sent <= o.To }
+		late := func(a workload.Ack) bool { return a.Node == t.From && a.Sent >= o.From && a.Sent <= o.To }
 		return !slices.ContainsFunc(e.Writes.Acks, late) &&
 			!slices.ContainsFunc(e.Others, func(w Testimony) bool { return slices.ContainsFunc(w.Writes.Acks, late) })
 	}
@@ -28,7 +28,7 @@ func (e Evidence) deposed(o history.Overlap) bool {
 }
 
 // deposed reports whether the old primary gave this answer during a takeover.
-func (l *list) deposed(op history.ListOp) bool {
+func (l *list) deposed(op workload.ListOp) bool {
 	return slices.ContainsFunc(l.takeovers, func(t Takeover) bool { return t.From == op.Node && op.Answered >= t.At && op.Sent <= t.Until })
 }
 
@@ -54,7 +54,7 @@ func plantedTakeovers(plant func(string, func(*Evidence), ...Kind) Planted) []Pl
 		plant("a second primary, and another member deposed", func(e *Evidence) { runsOn(e, "c", 5*time.Second) }, TwoPrimaries),
 		plant("a deposed primary that acknowledges", func(e *Evidence) {
 			runsOn(e, "a", 5*time.Second)
-			e.Writes.Acks[slices.IndexFunc(e.Writes.Acks, func(a history.Ack) bool { return a.Sent > 3500*time.Millisecond })].Node = "a"
+			e.Writes.Acks[slices.IndexFunc(e.Writes.Acks, func(a workload.Ack) bool { return a.Sent > 3500*time.Millisecond })].Node = "a"
 		}, TwoPrimaries),
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -51,7 +50,7 @@ func (r Report) Disturbances(w io.Writer, links bool) error {
 	if err != nil {
 		return err
 	}
-	chaos.Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine,
+	Printf(w, "%s\n\n| Script | Disturbance | Regent | %s | Regent, embedded store |\n|---|---|---|---|---|\n", r.Machine,
 		cmp.Or(r.Patroni, "Patroni"))
 	for _, s := range scripts {
 		if s.BreaksALink() != links {
@@ -61,7 +60,7 @@ func (r Report) Disturbances(w io.Writer, links bool) error {
 		if links {
 			first = besideStore
 		}
-		chaos.Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
+		Printf(w, "| [%s](../../chaos/live/disturbances/%[1]s.txt) | %s | %s | %s | %s |\n", s.Name, s.English.Scenario,
 			r.calmCell(s, sandbox.Regent, first), r.calmCell(s, sandbox.Patroni, first),
 			r.calmCell(s, sandbox.Regent, sandbox.RaftStore))
 	}

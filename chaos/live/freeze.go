@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -19,7 +18,7 @@ const writeAfterThaw = 500 * time.Millisecond
 // measure it, because they time out and disconnect.
 func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 	var stale *workload.Stale
-	if r.load.Watcher.Roles()[n.Name()] == history.Primary {
+	if r.load.Watcher.Roles()[n.Name()] == workload.Primary {
 		r.frozenPrimaries++
 		// If the connection fails, freeze anyway. The result then shows that this thaw was not measured.
 		stale, _ = workload.OpenStale(ctx, r.load.Origin, n.Name(), n.DSN())
@@ -31,7 +30,7 @@ func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 		}
 		return err
 	}
-	interval := history.Freeze{Node: n.Name(), From: r.now()}
+	interval := workload.Freeze{Node: n.Name(), From: r.now()}
 	thawed := r.writeUntilRefused(stale)
 	r.frozen[frozenPart{n, sandbox.Whole}] = func() {
 		interval.To = r.now()
@@ -45,7 +44,7 @@ func freezeNode(ctx context.Context, r *run, n *sandbox.Node) error {
 // recordServerFreeze records how long the processes of a member's PostgreSQL stay stopped, until they are thawed or
 // killed.
 func (r *run) recordServerFreeze(n *sandbox.Node, pids []int) {
-	m := &history.Freeze{Node: n.Name(), From: r.now()}
+	m := &workload.Freeze{Node: n.Name(), From: r.now()}
 	r.serverFreezes = append(r.serverFreezes, m)
 	r.work.Go(func() {
 		for slices.ContainsFunc(pids, n.Stands) && sandbox.Pause(r.over, pollEvery) == nil {

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -34,17 +34,19 @@ func hostVerbs() []Verb {
 			Doc: "Drops all packets between them, in both directions. Open connections stay open and receive nothing."},
 		{Form: "cut what NODE sends to NODE", Needs: Cables,
 			Doc: "Drops packets in one direction only. Packets from the second member to the first still arrive.",
-			do:  func(c call) error { return c.cut(hosts.Partition{Others: []string{c.other.Name()}, Way: hosts.Out}) }},
-		{Form: "slow NODE to the store by SPAN losing COUNT percent", Needs: Cables, do: slow(hosts.Store),
+			do: func(c call) error {
+				return c.cut(testbed.Partition{Others: []string{c.other.Name()}, Way: testbed.Out})
+			}},
+		{Form: "slow NODE to the store by SPAN losing COUNT percent", Needs: Cables, do: slow(testbed.Store),
 			Doc: "Delays every packet between them by that time, and drops that percentage of the packets."},
 		{Form: "heal NODE", Needs: Cables, do: heal, Doc: "Removes all network faults of that member."},
 		{Form: "fill the disk under DISK of NODE", Needs: SmallDisks, Doc: "Uses up all free space on that disk.",
-			do: disk((*hosts.Site).Fill)},
-		{Form: "free the disk under DISK of NODE", Needs: SmallDisks, Doc: "The opposite.", do: disk((*hosts.Site).Free)},
-		{Form: "make the disk under DISK of NODE read-only", Needs: SmallDisks, do: disk((*hosts.Site).ReadOnly),
+			do: disk((*testbed.Testbed).Fill)},
+		{Form: "free the disk under DISK of NODE", Needs: SmallDisks, Doc: "The opposite.", do: disk((*testbed.Testbed).Free)},
+		{Form: "make the disk under DISK of NODE read-only", Needs: SmallDisks, do: disk((*testbed.Testbed).ReadOnly),
 			Doc: "Files can no longer be created or opened for writing. Files that are open stay writable."},
 		{Form: "make the disk under DISK of NODE writable", Needs: SmallDisks, Doc: "The opposite.",
-			do: disk((*hosts.Site).Writable)},
+			do: disk((*testbed.Testbed).Writable)},
 		{Form: "stop the store",
 			Doc: "Freezes all servers of the store. With the embedded store, kills standbys' agents until the quorum is lost.",
 			do:  func(c call) error { return c.storeFaults().stop(c.ctx) }},
@@ -74,21 +76,21 @@ func hostVerbs() []Verb {
 }
 
 // cut drops the packets of a partition, until the step's member is healed. Hosts is that member by default.
-func (c call) cut(p hosts.Partition) error { return c.keepLink(c.Cut(c.around(p))) }
+func (c call) cut(p testbed.Partition) error { return c.keepLink(c.Cut(c.around(p))) }
 
 // degrade is cut for a link that still passes some packets.
-func (c call) degrade(p hosts.Partition, q hosts.Quality) error {
+func (c call) degrade(p testbed.Partition, q testbed.Quality) error {
 	return c.keepLink(c.Slow(c.around(p), q))
 }
 
-func (c call) around(p hosts.Partition) hosts.Partition {
+func (c call) around(p testbed.Partition) testbed.Partition {
 	if p.Hosts == nil {
 		p.Hosts = []string{c.node.Name()}
 	}
 	return p
 }
 
-func (c call) keepLink(l *hosts.Link, err error) error {
+func (c call) keepLink(l *testbed.Link, err error) error {
 	if err == nil {
 		c.links[c.node.Name()] = append(c.links[c.node.Name()], l)
 	}
@@ -96,13 +98,13 @@ func (c call) keepLink(l *hosts.Link, err error) error {
 }
 
 func cut(c call) error {
-	traffic := map[string]hosts.Traffic{"store": hosts.Store, "peers": hosts.Peers, "everything": hosts.All}[c.args[1]]
-	return c.cut(hosts.Partition{Traffic: traffic})
+	traffic := map[string]testbed.Traffic{"store": testbed.Store, "peers": testbed.Peers, "everything": testbed.All}[c.args[1]]
+	return c.cut(testbed.Partition{Traffic: traffic})
 }
 
-func slow(traffic hosts.Traffic) func(call) error {
+func slow(traffic testbed.Traffic) func(call) error {
 	return func(c call) error {
-		return c.degrade(hosts.Partition{Traffic: traffic}, hosts.Quality{Delay: c.span, Loss: float64(c.count) / 100})
+		return c.degrade(testbed.Partition{Traffic: traffic}, testbed.Quality{Delay: c.span, Loss: float64(c.count) / 100})
 	}
 }
 
@@ -158,9 +160,9 @@ func diskNamed(word string) sandbox.Disk {
 	return sandbox.Disk(word)
 }
 
-func disk(do func(*hosts.Site, string, sandbox.Disk) error) func(call) error {
+func disk(do func(*testbed.Testbed, string, sandbox.Disk) error) func(call) error {
 	return func(c call) error {
 
-		return do(c.Site, c.node.Name(), diskNamed(c.args[0]))
+		return do(c.Testbed, c.node.Name(), diskNamed(c.args[0]))
 	}
 }

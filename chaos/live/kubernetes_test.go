@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -56,7 +56,7 @@ func kubernetesRows(t *testing.T, k sandbox.StoreKind) (names []string) {
 func kubernetesOptions(t *testing.T, k sandbox.StoreKind) Options {
 	t.Helper()
 	testset.OnlyAll(t)
-	kubetest.Programs(t)
+	testcluster.KubernetesPrograms(t)
 	o := testOptions(t)
 	o.Stores = []sandbox.StoreKind{k}
 	return o

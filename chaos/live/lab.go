@@ -11,10 +11,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
@@ -40,15 +39,15 @@ type labKey struct {
 
 // lab is a cluster under load, on which scripts are played one after the other until one fails.
 type lab struct {
-	*hosts.Site
+	*testbed.Testbed
 	key   labKey
 	o     Options
-	load  *arena.Load
+	load  *testbed.Load
 	app   *ways.Application // nil without Options.Ways
-	links map[string][]*hosts.Link
+	links map[string][]*testbed.Link
 
-	sites     hosts.Sites // nil without a layout
-	separated bool        // the distance between the sites is there
+	sites     testbed.Sites // nil without a layout
+	separated bool          // the distance between the sites is there
 
 	lost         []int64 // rows that went missing in earlier scripts, sorted
 	localWriters []*localWriter
@@ -94,7 +93,7 @@ func (p Pace) Timings(k sandbox.StoreKind) (ttl, loopWait, retryTimeout time.Dur
 
 // newLab creates a cluster in a directory, starts it and puts it under load. Call close also after an error.
 func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err error) {
-	l = &lab{key: key, o: o, links: map[string][]*hosts.Link{}}
+	l = &lab{key: key, o: o, links: map[string][]*testbed.Link{}}
 	set := sandbox.Options{Bin: o.Bin, PGBin: o.PGBin, Nodes: key.members, TLS: key.tls, Sync: key.sync, Setup: o.setup}
 	set.TTL, set.LoopWait, set.RetryTimeout = o.timingsOf(key)
 	if key.store == sandbox.RaftStore && key.members%2 == 0 {
@@ -115,7 +114,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 			return l, err
 		}
 	}
-	l.Site, err = hosts.Raise(ctx, hosts.Options{
+	l.Testbed, err = testbed.New(ctx, testbed.Options{
 		Dir: dir, Cluster: set, Program: key.program, Store: key.store, Servers: key.servers,
 		Disks: key.disks.list(), Volumes: key.volumes, Profile: o.Profile, Names: key.names,
 		Application: l.app != nil, Segment: slices.Contains(o.Ways, ways.VirtualIP),
@@ -127,7 +126,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	if err = errors.Join(err, l.configure(ctx, set)); err != nil {
 		return l, err
 	}
-	l.load = arena.NewLoad(l.Cluster, writer)
+	l.load = testbed.NewLoad(l.Cluster, writer)
 	l.load.Watcher.ReadOnly = key.quiet
 	if !o.OneWriter && !key.quiet {
 		l.addLocalWriters()
@@ -148,7 +147,7 @@ func newLab(ctx context.Context, key labKey, o Options, dir string) (l *lab, err
 	if l.app != nil && err == nil {
 		starting, cancel := context.WithTimeout(ctx, settleWithin)
 		defer cancel()
-		err = l.app.Start(starting, l.Site)
+		err = l.app.Start(starting, l.Testbed)
 	}
 	if o.Installed && err == nil {
 		err = ways.FirstBackup(ctx, l.Cluster, o.Bin)
@@ -175,7 +174,7 @@ const quietTimeout = 4 * time.Second
 
 // writer says from which host the writer connects.
 func (l *lab) writer() (w workload.WriterConfig, err error) {
-	host := hosts.Application
+	host := testbed.Application
 	switch {
 	case l.key.quiet:
 		return workload.WriterConfig{Patience: quietTimeout}, nil
@@ -249,7 +248,7 @@ func (l *lab) close(keep bool) error {
 		l.stop()
 		l.clients.Wait()
 	}
-	if l.Site == nil {
+	if l.Testbed == nil {
 		return nil
 	}
 	if keep {

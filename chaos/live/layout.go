@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -28,13 +28,13 @@ func (l Layout) members() int {
 }
 
 // sites returns the site of each host, or nil without a layout.
-func (l Layout) sites(k sandbox.StoreKind) hosts.Sites {
-	var s hosts.Sites
+func (l Layout) sites(k sandbox.StoreKind) testbed.Sites {
+	var s testbed.Sites
 	switch l {
 	case TwoSites:
-		s = hosts.Sites{"n1": "east", "n2": "east", "n3": "west", "n4": "west"}
+		s = testbed.Sites{"n1": "east", "n2": "east", "n3": "west", "n4": "west"}
 	case ThreeSites:
-		s = hosts.Sites{"n1": "east", "n2": "west", "n3": "north"}
+		s = testbed.Sites{"n1": "east", "n2": "west", "n3": "north"}
 	default:
 		return nil
 	}
@@ -83,7 +83,7 @@ func (l *lab) separate() error {
 		return nil
 	}
 	l.separated = true
-	distance := hosts.Distance()
+	distance := testbed.Distance()
 	if l.o.lossless {
 		distance.Loss = 0
 	}

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -24,7 +24,7 @@ func testOptions(t *testing.T) Options {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
 	bin := filepath.Dir(pgtest.Binary(t, "regent"))
@@ -107,7 +107,7 @@ func TestAConditionHoldsOrItDoesNot(t *testing.T) {
 		askConditions(t, "testdata/conditions-witness", header+"layouts 2+2+witness\n", asked)
 	})
 	for _, v := range Verbs() {
-		elsewhere := v.Form == routesTo || v.Needs == withApplication // in the packages hosts and e2e/connect
+		elsewhere := v.Form == routesTo || v.Needs == withApplication // in the packages testbed and e2e/connect
 		if v.holds != nil && !elsewhere && len(asked[v.Form]) != 2 {
 			t.Errorf("%q was asked %v only", v.Form, asked[v.Form])
 		}

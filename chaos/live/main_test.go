@@ -3,7 +3,7 @@ package live
 import (
 	"testing"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -20,5 +20,5 @@ func TestMain(m *testing.M) {
 		build = append(build, path)
 	}
 	pgtest.Prefer()
-	pgtest.MainIn(m, hosts.Run, build...)
+	pgtest.MainIn(m, testbed.Run, build...)
 }

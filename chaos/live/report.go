@@ -7,7 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -26,20 +25,20 @@ func short(d time.Duration) string {
 
 // line prints a result in one line, and why it failed below it.
 func (r Result) line(w io.Writer) {
-	chaos.Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
-	chaos.Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
+	Printf(w, "%-7s  %-30s %-7s  %s", r.Outcome, r.Script, r.where(), r.figures())
+	Printf(w, "  (%s, %d decisions replayed", r.Took.Round(100*time.Millisecond), r.Decisions)
 	if r.Tries > 1 {
-		chaos.Printf(w, ", try %d", r.Tries)
+		Printf(w, ", try %d", r.Tries)
 	}
-	chaos.Printf(w, ")\n")
+	Printf(w, ")\n")
 	if r.Production != nil {
-		chaos.Printf(w, "         %s\n", r.Production)
+		Printf(w, "         %s\n", r.Production)
 	}
 	for _, why := range slices.Concat(r.Why, r.Notes) {
-		chaos.Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
+		Printf(w, "         %s\n", strings.ReplaceAll(why, "\n", "\n         "))
 	}
 	if r.Folder != "" {
-		chaos.Printf(w, "         kept: %s\n", r.Folder)
+		Printf(w, "         kept: %s\n", r.Folder)
 	}
 }
 
@@ -81,7 +80,7 @@ func (r Report) Text(w io.Writer) {
 	for _, x := range r.Results {
 		counts[x.Outcome]++
 	}
-	chaos.Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
+	Printf(w, "\n%d rows in %s: %d kept, %d broken, %d not run\n", len(r.Results), r.Took.Round(time.Second), counts[Kept],
 		counts[Broken],
 		counts[NotRun])
 }
@@ -110,7 +109,7 @@ func (r Report) Markdown(w io.Writer) error {
 	for _, c := range columns {
 		head += fmt.Sprintf(" %s, `ttl` %.0f |", strings.Replace(c.where(), string(sandbox.Patroni), r.Patroni, 1), c.TTL.Seconds())
 	}
-	chaos.Printf(w, "%s\n\n%s\n|%s\n", r.Machine, head, strings.Repeat("---|", strings.Count(head, "|")-1))
+	Printf(w, "%s\n\n%s\n|%s\n", r.Machine, head, strings.Repeat("---|", strings.Count(head, "|")-1))
 	for _, s := range inEachLayout(scripts) {
 		if !slices.ContainsFunc(r.Results, func(x Result) bool { return x.Script == s.Name }) {
 			continue
@@ -118,7 +117,7 @@ func (r Report) Markdown(w io.Writer) error {
 		cells := []string{s.Name, s.English.Where, s.English.Scenario, s.Asserts}
 		switch {
 		case r.Sites && s.Goal > 0:
-			cells = []string{s.English.Scenario, s.Asserts, string(s.layout()), "≤ " + chaos.Seconds(s.Goal)}
+			cells = []string{s.English.Scenario, s.Asserts, string(s.layout()), "≤ " + Seconds(s.Goal)}
 		case r.Sites:
 			cells = []string{s.English.Scenario, s.Asserts, string(s.layout()), "–"}
 		case r.Pace == Modes:
@@ -127,7 +126,7 @@ func (r Report) Markdown(w io.Writer) error {
 		for _, c := range columns {
 			cells = append(cells, r.cell(s, c))
 		}
-		chaos.Printf(w, "| %s |\n", strings.Join(cells, " | "))
+		Printf(w, "| %s |\n", strings.Join(cells, " | "))
 	}
 	r.markdownTrouble(w)
 	return nil
@@ -144,7 +143,7 @@ func (r Report) cell(s *Script, column Result) string {
 	case !played || x.Outcome == NotRun:
 		return "**not run**"
 	}
-	lines := []string{chaos.Seconds(x.Outage)}
+	lines := []string{Seconds(x.Outage)}
 	if s.outage != "" && r.Pace != Beside && (r.Profile == nil || s.outage != seePerformance) {
 		lines[0] = s.outage
 	}
@@ -154,9 +153,9 @@ func (r Report) cell(s *Script, column Result) string {
 		}
 	}
 	if x.Told != nil && (x.Told.Outage > 0 || x.Outage >= time.Second) {
-		told := "Regent reports " + x.Told.text(chaos.Seconds)
+		told := "Regent reports " + x.Told.text(Seconds)
 		if lines[0] == s.outage && s.outage != seePerformance {
-			lines = append(lines, fmt.Sprintf("%s of the writer's %s", told, chaos.Seconds(x.Outage)))
+			lines = append(lines, fmt.Sprintf("%s of the writer's %s", told, Seconds(x.Outage)))
 		} else if lines[0] != s.outage {
 			lines = append(lines, told)
 		}
@@ -165,9 +164,9 @@ func (r Report) cell(s *Script, column Result) string {
 	add(x.Outcome == Broken, "**failed**")
 	add(s.Goal > 0 && x.Outage > s.Goal, "**goal missed**")
 	add(x.Lost > 0, fmt.Sprintf("rows lost: %d", x.Lost))
-	add(x.Two > 0, "two primaries: "+chaos.Seconds(x.Two))
-	add(x.Deposed > 0, "old primary ran on: "+chaos.Seconds(x.Deposed))
-	add(x.Window > 0, "primary after the thaw: "+chaos.Seconds(x.Window))
+	add(x.Two > 0, "two primaries: "+Seconds(x.Two))
+	add(x.Deposed > 0, "old primary ran on: "+Seconds(x.Deposed))
+	add(x.Window > 0, "primary after the thaw: "+Seconds(x.Window))
 	return strings.Join(lines, "<br>")
 }
 
@@ -175,11 +174,11 @@ func (r Report) cell(s *Script, column Result) string {
 func (r Report) markdownTrouble(w io.Writer) {
 	failed := r.Failed()
 	if len(failed) == 0 {
-		chaos.Printf(w, "\nEvery row passed.\n")
+		Printf(w, "\nEvery row passed.\n")
 		return
 	}
-	chaos.Printf(w, "\nThese rows failed:\n\n")
+	Printf(w, "\nThese rows failed:\n\n")
 	for _, x := range failed {
-		chaos.Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.where(), x.Outcome, strings.Join(x.Why, "; "))
+		Printf(w, "* `%s` on %s, %s: %s\n", x.Script, x.where(), x.Outcome, strings.Join(x.Why, "; "))
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/events/journal"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
@@ -151,7 +151,7 @@ func (l *lab) try(ctx context.Context, s *Script) Result {
 	result.Decisions = r.journals(&e)
 	for _, n := range r.Cluster.Nodes() {
 		if len(e.Takeovers) == 0 {
-			e.Takeovers = arena.LoggedTakeovers(r.load.Origin, r.Cluster.TTL(), n, r.began)
+			e.Takeovers = testbed.LoggedTakeovers(r.load.Origin, r.Cluster.TTL(), n, r.began)
 		}
 	}
 	result.Told = r.compareOutage(ctx, &e)
@@ -305,7 +305,7 @@ func (r *run) journals(e *judge.Evidence) (decisions int) {
 			if after.Wall < r.began.UnixNano() {
 				return
 			}
-			e.Takeovers = append(e.Takeovers, arena.Takeovers(r.load.Origin, after, d)...)
+			e.Takeovers = append(e.Takeovers, testbed.Takeovers(r.load.Origin, after, d)...)
 			for _, bad := range fsm.Violations(before, after, d) {
 				e.Broken = append(e.Broken, fmt.Sprintf("the journal of %s, record %d: %s", n.Name(), d.Seq, bad))
 			}

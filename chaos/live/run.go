@@ -14,7 +14,6 @@ import (
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -54,10 +53,10 @@ type run struct {
 	mayChangeStandbys bool
 	primaryEnded      bool // a step stopped or crashed the primary's PostgreSQL
 	frozen            map[frozenPart]func()
-	freezes           []history.Freeze
-	serverFreezes     []*history.Freeze // of PostgreSQL alone; complete once work is done
-	frozenPrimaries   int               // primaries whose whole node was frozen
-	stale             []*workload.Stale // clients that stayed connected to them
+	freezes           []workload.Freeze
+	serverFreezes     []*workload.Freeze // of PostgreSQL alone; complete once work is done
+	frozenPrimaries   int                // primaries whose whole node was frozen
+	stale             []*workload.Stale  // clients that stayed connected to them
 	downAt            map[string]time.Time
 	undone            bool           // a do step has failed
 	written           map[string]int // acknowledged rows, by the name of the member
@@ -99,7 +98,7 @@ func (r *run) now() time.Duration { return r.load.Now() }
 func (r *run) member(name string) (*sandbox.Node, error) {
 	if name == "leader" {
 		for member, role := range r.load.Watcher.Roles() {
-			if role == history.Primary {
+			if role == workload.Primary {
 				return r.Cluster.Node(member), nil
 			}
 		}

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/judge"
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -63,7 +62,7 @@ func (o Options) record(ctx context.Context, body func(*recorder) error) (Report
 		err = fmt.Errorf("interrupted: %w", context.Cause(ctx))
 	}
 	r.Took = time.Since(r.Began)
-	return r.Report, errors.Join(err, r.Close(errors.Is(err, chaos.ErrViolation)))
+	return r.Report, errors.Join(err, r.Close(errors.Is(err, ErrViolation)))
 }
 
 // play leaves an interrupted row out of the report.
@@ -86,7 +85,7 @@ const maxUnwatched = 20
 // playRandom plays the scripts of next on one cluster, until it reaches a limit or one fails. It calls passed after the others.
 func (o Series) playRandom(ctx context.Context, r *recorder, next func() (*Script, error), passed func()) error {
 	r.o.Once = true
-	chaos.Printf(o.Out, "On %s, with --seed %d\n", o.Store, o.Seed)
+	Printf(o.Out, "On %s, with --seed %d\n", o.Store, o.Seed)
 	for n := 1; o.goesOn(ctx, r); n++ {
 		script, err := next()
 		if err != nil {
@@ -95,7 +94,7 @@ func (o Series) playRandom(ctx context.Context, r *recorder, next func() (*Scrip
 		if n <= o.Skip {
 			continue
 		}
-		chaos.Printf(o.Out, "%d. %s\n", n, script.faults())
+		Printf(o.Out, "%d. %s\n", n, script.faults())
 		result := r.play(ctx, pair{script, script.labOn(o.Store)})
 		for try := 1; result.Unwatched && ctx.Err() == nil; try++ {
 			if try > maxUnwatched {
@@ -105,7 +104,7 @@ func (o Series) playRandom(ctx context.Context, r *recorder, next func() (*Scrip
 			result = r.play(ctx, pair{script, script.labOn(o.Store)})
 		}
 		if result.Outcome != Kept {
-			return fmt.Errorf("%w: to play that script again, add --seed %d --skip %d --count 1", chaos.ErrViolation, o.Seed, n-1)
+			return fmt.Errorf("%w: to play that script again, add --seed %d --skip %d --count 1", ErrViolation, o.Seed, n-1)
 		}
 		passed()
 	}
@@ -126,7 +125,7 @@ func (s *Script) faults() string {
 // Summary writes a series as Markdown: the totals, a line for each kind of script, and what the agents of a soak have used.
 func (r Report) Summary(w io.Writer) {
 	sum := total(r.Results)
-	chaos.Printf(w, `
+	Printf(w, `
 * %d scripts in %s, with %d failovers and %d early takeovers. The host was too busy to watch %d more.
 * %d rows acknowledged, %d lost. Asynchronous replication may lose rows when a primary dies.
 * %d appends to and reads of %d lists were checked for linearizability, which only synchronous mode promises.
@@ -144,14 +143,14 @@ func (r Report) Summary(w io.Writer) {
 	for _, row := range slices.Sorted(maps.Keys(byRow)) {
 		same := slices.SortedFunc(slices.Values(byRow[row]), func(a, b Result) int { return cmp.Compare(a.Outage, b.Outage) })
 		sum := total(same)
-		chaos.Printf(w, "| %s | %d | %d | %s | %s | %s | %d |\n", row, len(same), sum.Failovers,
-			chaos.Seconds(same[len(same)/2].Outage), chaos.Seconds(sum.Outage), chaos.Seconds(sum.Streaming), sum.Lost)
+		Printf(w, "| %s | %d | %d | %s | %s | %s | %d |\n", row, len(same), sum.Failovers,
+			Seconds(same[len(same)/2].Outage), Seconds(sum.Outage), Seconds(sum.Streaming), sum.Lost)
 	}
 	if r.Usage != nil {
-		chaos.Printf(w, "\nThe member that uses most:\n\n")
+		Printf(w, "\nThe member that uses most:\n\n")
 	}
 	for _, u := range r.Usage {
-		chaos.Printf(w, "* %s\n", u)
+		Printf(w, "* %s\n", u)
 	}
 	r.markdownTrouble(w)
 }

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 func serviceVerbs() []Verb {
@@ -61,7 +61,7 @@ func (t *serviceTimer) only() (string, time.Duration, error) {
 }
 
 // stop sets took, or says why the Service has not moved away from the old primary yet.
-func (t *serviceTimer) stop(old string, acks []history.Ack) error {
+func (t *serviceTimer) stop(old string, acks []workload.Ack) error {
 	if t.began == 0 {
 		return errors.New("`start timing the Service` must come first")
 	}
@@ -69,7 +69,7 @@ func (t *serviceTimer) stop(old string, acks []history.Ack) error {
 	if err != nil {
 		return err
 	}
-	first := slices.IndexFunc(acks, func(a history.Ack) bool { return a.Sent >= t.began && a.Node == node })
+	first := slices.IndexFunc(acks, func(a workload.Ack) bool { return a.Sent >= t.began && a.Node == node })
 	if node == old || first < 0 {
 		return fmt.Errorf("the Service names %s, which is not a new primary that has acknowledged an insert", node)
 	}

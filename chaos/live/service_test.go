@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 func TestTheServiceHasMovedWhenItNamesOnlyANewWritableMember(t *testing.T) {
-	acks := []history.Ack{{Node: "n3", Sent: 1, Acked: 2}, {Node: "n1", Sent: 11, Acked: 12}, {Node: "n2", Sent: 29, Acked: 30}}
+	acks := []workload.Ack{{Node: "n3", Sent: 1, Acked: 2}, {Node: "n1", Sent: 11, Acked: 12}, {Node: "n2", Sent: 29, Acked: 30}}
 	for name, c := range map[string]struct {
 		nodes    []string
 		at, want time.Duration

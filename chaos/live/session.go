@@ -85,7 +85,8 @@ func (s *Session) play(ctx context.Context, p pair) Result {
 	}
 	result := s.lab.row(ctx, p.script)
 	// A failed script may leave the cluster in any state, so the next one gets a new cluster.
-	if result.Outcome == Broken || result.Outcome == NotRun && p.key.quiet && ctx.Err() == nil || result.Tries > 1 && (result.Outcome != Kept || s.o.Keep) {
+	failed := result.Outcome == Broken || result.Outcome == NotRun && p.key.quiet && ctx.Err() == nil
+	if failed || result.Tries > 1 && (result.Outcome != Kept || s.o.Keep) {
 		result.Folder = s.dir
 		err := s.Close(true)
 		if p.script.text != "" {

@@ -9,8 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/arena"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -28,17 +27,18 @@ func Soak(ctx context.Context, o Series, only []string) (Report, error) {
 	return o.record(ctx, func(r *recorder) error {
 		var grown growth
 		err := o.playRandom(ctx, r, o.schedule(kinds), func() { grown.sample(ctx, r.Cluster()) })
-		if r.Usage = grown.usages(); err != nil || r.Cluster() == nil {
+		r.Usage = grown.usages()
+		if err != nil || r.Cluster() == nil {
 			return err
 		}
-		err = arena.ReplayJournals(ctx, r.Cluster())
+		err = testbed.ReplayJournals(ctx, r.Cluster())
 		for _, u := range r.Usage {
 			if !u.OK() {
 				err = errors.Join(err, errors.New(u.String()), grown.trouble)
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("%w: %w", chaos.ErrViolation, err)
+			return fmt.Errorf("%w: %w", ErrViolation, err)
 		}
 		return nil
 	})

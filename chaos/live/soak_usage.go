@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -101,7 +101,8 @@ func (u Usage) String() string {
 func (g *growth) usages() []Usage {
 	all := budgets()
 	for i := range all {
-		if u, s := &all[i], g.series[all[i].Name]; len(s) > 0 {
+		u, s := &all[i], g.series[all[i].Name]
+		if len(s) > 0 {
 			quarter := max(1, len(s)/4)
 			u.Samples, u.Peak, u.First, u.Last = len(s), slices.Max(s), Median(s[:quarter]), Median(s[len(s)-quarter:])
 		}
@@ -125,7 +126,7 @@ func usageOfNode(ctx context.Context, n *sandbox.Node) (map[string]float64, erro
 		if !running {
 			return nil, fmt.Errorf("look at what %s uses: its %s isn't running", n.Name(), who)
 		}
-		rss, anonymous, _, err := chaos.ProcessUsage(pid)
+		rss, anonymous, _, err := testbed.ProcessUsage(pid)
 		if err != nil {
 			return nil, err
 		}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -21,7 +21,7 @@ func Storm(ctx context.Context, o Series) (Report, error) {
 	var n uint64
 	next := func() (*Script, error) {
 		n++
-		s, err := Parse(fmt.Sprintf("gust-%d", n), o.randomScript(n, hosts.Inside()))
+		s, err := Parse(fmt.Sprintf("gust-%d", n), o.randomScript(n, testbed.Inside()))
 		s.Servers, s.leastDisks = true, agentDisks // so that all gusts share one cluster
 		return s, err
 	}

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -76,9 +76,9 @@ type Options struct {
 
 // Report holds the results of all rows.
 type Report struct {
-	Began   time.Time     `json:"began"`
-	Took    time.Duration `json:"took"`
-	Machine chaos.Machine `json:"machine"`
+	Began   time.Time       `json:"began"`
+	Took    time.Duration   `json:"took"`
+	Machine testbed.Machine `json:"machine"`
 
 	Pace  Pace `json:"pace,omitempty"`
 	Sites bool `json:"sites,omitempty"`

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -49,7 +49,7 @@ func (r *run) compareOutage(ctx context.Context, e *judge.Evidence) *Told {
 	told, checked := &Told{}, r.script.ofTable && r.Profile == nil
 	var err error
 	for began := time.Now(); ; {
-		told.Outage, told.AtLeast, err = arena.JournaledOutage(r.Cluster, r.began, r.load.Origin.Add(gap.From),
+		told.Outage, told.AtLeast, err = testbed.JournaledOutage(r.Cluster, r.began, r.load.Origin.Add(gap.From),
 			r.load.Origin.Add(gap.To))
 		if err != nil {
 			e.Broken = append(e.Broken, err.Error())

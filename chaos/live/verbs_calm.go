@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 const (
@@ -147,7 +147,7 @@ func nothingHasHappened(c call) error {
 		}
 	}
 	for name, role := range c.load.Watcher.Roles() { // also one whose session has ended
-		if role == history.Primary && name != h.primary.Name() {
+		if role == workload.Primary && name != h.primary.Name() {
 			note(failedOver, "%s is primary", name)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events/journal"
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // conditionVerbs returns the conditions on members' roles, processes and data.
@@ -95,7 +95,7 @@ func reportVerbs() []Verb {
 func isRole(want bool) func(call) error {
 	return func(c call) error {
 		is, err := c.load.Watcher.Role(c.ctx, c.node.Name(), c.stepAt)
-		if err == nil && (is == history.Role(c.args[1])) != want {
+		if err == nil && (is == workload.Role(c.args[1])) != want {
 			err = fmt.Errorf("%s is %s", c.node.Name(), is)
 		}
 		return err
@@ -105,7 +105,7 @@ func isRole(want bool) func(call) error {
 func anotherIsPrimary(c call) error {
 	roles := c.load.Watcher.Roles()
 	for member, role := range roles {
-		if member != c.node.Name() && role == history.Primary {
+		if member != c.node.Name() && role == workload.Primary {
 			return nil
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -22,7 +22,7 @@ func disturbanceVerbs() []Verb {
 		{Form: "cut every link", Needs: Cables, do: cutEveryLink,
 			Doc: "Drops all packets between any two hosts, also between the store's servers, until `end the disturbance`."},
 		{Form: "slow the link of NODE by SPAN losing COUNT percent", Needs: Cables,
-			do:  slow(hosts.All),
+			do:  slow(testbed.All),
 			Doc: "Delays every packet to and from that member, and drops that percentage of them, until `heal NODE`."},
 		{Form: "drop new connections of NODE", Needs: Cables, do: dropNewConnections,
 			Doc: "No connection to or from that member can be opened, until `heal NODE`. Open connections work."},
@@ -74,7 +74,7 @@ func endDisturbance(c call) (err error) {
 
 func cutEveryLink(c call) error {
 	all := c.Names()
-	link, err := c.Cut(hosts.Partition{Hosts: all, Others: all, Way: hosts.Out})
+	link, err := c.Cut(testbed.Partition{Hosts: all, Others: all, Way: testbed.Out})
 	if err == nil {
 		c.lasts(link.Heal)
 	}
@@ -82,7 +82,7 @@ func cutEveryLink(c call) error {
 }
 
 func dropNewConnections(c call) error {
-	return c.degrade(hosts.Partition{}, hosts.Quality{NoNew: true})
+	return c.degrade(testbed.Partition{}, testbed.Quality{NoNew: true})
 }
 
 func silenceNameServers(c call) error {
@@ -246,7 +246,7 @@ func defragment(c call) error {
 		return errNoHosts
 	}
 	return c.eachServer(func(s *sandbox.StoreServer) error {
-		link, err := c.Cut(hosts.Partition{Hosts: []string{s.Name()}, Traffic: hosts.Store})
+		link, err := c.Cut(testbed.Partition{Hosts: []string{s.Name()}, Traffic: testbed.Store})
 		if err != nil {
 			return err
 		}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -14,11 +14,11 @@ import (
 func linkVerbs() []Verb {
 	return []Verb{
 		{Form: "cut the link between NODE and NODE", Needs: Cables,
-			do:  func(c call) error { return c.cut(hosts.Partition{Others: []string{c.other.Name()}}) },
+			do:  func(c call) error { return c.cut(testbed.Partition{Others: []string{c.other.Name()}}) },
 			Doc: "Drops all packets between the two hosts, until `heal` of the first member."},
 		{Form: "reject the link between NODE and NODE", Needs: Cables,
 			do: func(c call) error {
-				return c.degrade(hosts.Partition{Others: []string{c.other.Name()}}, hosts.Quality{Reject: true})
+				return c.degrade(testbed.Partition{Others: []string{c.other.Name()}}, testbed.Quality{Reject: true})
 			},
 			Doc: "The same, but each packet is answered with a TCP reset. Open connections break, and new ones are refused."},
 		{Form: "cut the witness from NODE", Needs: Cables, do: cutWitness,
@@ -37,12 +37,12 @@ func cutWitness(c call) error {
 	if len(witnesses) == 0 {
 		return errors.New("the cluster has no witness")
 	}
-	return c.cut(hosts.Partition{Others: []string{witnesses[0].Name()}})
+	return c.cut(testbed.Partition{Others: []string{witnesses[0].Name()}})
 }
 
 func cutFromEachServer(c call) error {
 	for _, host := range c.Names() {
-		p := hosts.Partition{Hosts: []string{c.node.Name()}, Others: []string{host}, Traffic: hosts.Store}
+		p := testbed.Partition{Hosts: []string{c.node.Name()}, Others: []string{host}, Traffic: testbed.Store}
 		if flows, _ := c.Flows(p); len(flows) == 0 { // it is no server
 			continue
 		}

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -25,9 +25,9 @@ func productionVerbs() []Verb {
 		}},
 		{Form: "take checkpoints during SPAN", Needs: Profile, do: takeCheckpoints,
 			Doc: "Changes every page and takes a checkpoint, again and again."},
-		{Form: "hang the volume of NODE", Needs: Volumes, do: onVolume((*volume.Volume).Freeze),
+		{Form: "hang the volume of NODE", Needs: Volumes, do: onVolume((*testbed.Volume).Freeze),
 			Doc: "Every write to the data directory hangs, and the writing process cannot be killed."},
-		{Form: "release the volume of NODE", Needs: Volumes, do: onVolume((*volume.Volume).Thaw), Doc: "The writes complete."},
+		{Form: "release the volume of NODE", Needs: Volumes, do: onVolume((*testbed.Volume).Thaw), Doc: "The writes complete."},
 	}
 }
 
@@ -70,7 +70,7 @@ func takeCheckpoints(c call) error {
 	return c.Profile.Churn(ctx)
 }
 
-func onVolume(do func(*volume.Volume) error) func(call) error {
+func onVolume(do func(*testbed.Volume) error) func(call) error {
 	return func(c call) error {
 		return do(c.Volumes[c.node])
 	}

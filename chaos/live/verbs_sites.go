@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // siteVerbs returns the faults of whole sites, and the conditions on where things run.
@@ -90,7 +90,7 @@ func startSite(c call) (err error) {
 
 // cutSite cuts the first member's site from that of the second, or from all others if there is no second.
 func cutSite(c call) error {
-	p := hosts.Partition{Hosts: c.siteOf(c.node)}
+	p := testbed.Partition{Hosts: c.siteOf(c.node)}
 	if c.other != nil {
 		if c.together(c.node.Name(), c.other.Name()) {
 			return fmt.Errorf("%s and %s are in the same site", c.node.Name(), c.other.Name())
@@ -116,7 +116,7 @@ func cutFromWitness(c call) error {
 	if err != nil {
 		return err
 	}
-	return c.cut(hosts.Partition{Hosts: c.siteOf(c.node), Others: []string{witness}})
+	return c.cut(testbed.Partition{Hosts: c.siteOf(c.node), Others: []string{witness}})
 }
 
 func leadEtcdFromWitness(c call) error {
@@ -168,7 +168,7 @@ func checkEtcdLinks(c call) error {
 func primaryIsOutside(c call) error {
 	roles := c.load.Watcher.Roles()
 	for member, role := range roles {
-		if role == history.Primary && !c.together(member, c.node.Name()) {
+		if role == workload.Primary && !c.together(member, c.node.Name()) {
 			return nil
 		}
 	}

@@ -3,8 +3,6 @@ package live
 import (
 	"fmt"
 	"io"
-
-	"github.com/pgregent/regent/chaos"
 )
 
 // Vocabulary writes the steps of the scripts' language as Markdown. docs/dev/scenarios.md has the rest of it.
@@ -18,7 +16,7 @@ func Vocabulary(w io.Writer) {
 		{Expect, "expect: conditions that must hold now, or for some time"},
 		{Allow, "allow: exceptions to the default checks"},
 	} {
-		chaos.Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
+		Printf(w, "\n## %s\n\n| Form | Meaning |\n|---|---|\n", part.title)
 		for _, v := range Verbs() {
 			if !v.follows(part.kind) || v.bound != nil {
 				continue
@@ -27,18 +25,18 @@ func Vocabulary(w io.Writer) {
 			if v.Needs != NoNeed && v.Needs != Launcher {
 				doc += fmt.Sprintf(" (Needs %s.)", v.Needs)
 			}
-			chaos.Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
+			Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)
 		}
 	}
-	chaos.Printf(w, "\n## expect: limits on what is measured over the whole script\n\nTheir place in the script doesn't matter.\n"+
+	Printf(w, "\n## expect: limits on what is measured over the whole script\n\nTheir place in the script doesn't matter.\n"+
 		"\n| Form | Meaning |\n|---|---|\n")
 	for _, v := range Verbs() {
 		if v.bound != nil {
-			chaos.Printf(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
+			Printf(w, "| `expect %s` | %s |\n", v.Form, v.Doc)
 		}
 	}
-	chaos.Printf(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
+	Printf(w, "\n## The words in capitals\n\n| Word | Stands for |\n|---|---|\n")
 	for _, a := range Arguments() {
-		chaos.Printf(w, "| `%s` | %s |\n", a.Name, a.Doc)
+		Printf(w, "| `%s` | %s |\n", a.Name, a.Doc)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // ledger records every acknowledged row, which members have it, and every promotion. It does not access a cluster, so
@@ -91,7 +91,7 @@ func (l *ledger) currentTerm(who string) int {
 }
 
 // acknowledged records a row that was written after that step.
-func (l *ledger) acknowledged(a history.Ack, step int) {
+func (l *ledger) acknowledged(a workload.Ack, step int) {
 	l.rows[a.Seq] = &row{by: a.Node, step: step, at: a.Acked, storedOn: map[string]bool{a.Node: true}, term: -1, lsn: math.MaxInt64}
 }
 

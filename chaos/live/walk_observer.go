@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -69,11 +68,11 @@ func (o *observer) primary() *sandbox.Node {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	roles := o.r.load.Watcher.Roles()
-	if o.leader != nil && roles[o.leader.Name()] != history.Primary {
+	if o.leader != nil && roles[o.leader.Name()] != workload.Primary {
 		o.leader, o.lostAt = nil, o.r.now()
 	}
 	for _, n := range o.r.Cluster.Nodes() {
-		if o.leader == nil && roles[n.Name()] == history.Primary {
+		if o.leader == nil && roles[n.Name()] == workload.Primary {
 			o.ledger.terms = append(o.ledger.terms, o.newTerm(n))
 			o.leader, o.last, o.ledger.asked = n, n, ""
 		}
@@ -88,7 +87,7 @@ func (o *observer) newTerm(primary *sandbox.Node) term {
 		followed: slices.Contains(o.streamed, primary.Name()), cleanStop: o.last != primary && o.told[o.last] && !o.last.On(),
 	}
 	for _, s := range o.r.load.Watcher.Spans() {
-		if s.Node == t.who && s.Role != history.Primary {
+		if s.Node == t.who && s.Role != workload.Primary {
 			t.lag = t.at - s.LastSent
 		}
 	}

@@ -50,7 +50,8 @@ func (o Series) walks(sequences []string) (plan []*Script, err error) {
 			if _, err := parseWalk(text, size, o.Store); err != nil {
 				return nil, err
 			}
-			s, err := Compose(fmt.Sprintf("--members %d '%s'", size, text), fmt.Sprintf("members %d; allow lost rows; walk %q within 2h", size, text))
+			name := fmt.Sprintf("--members %d '%s'", size, text) // the arguments that play it again
+			s, err := Compose(name, fmt.Sprintf("members %d; allow lost rows; walk %q within 2h", size, text))
 			if err != nil {
 				return nil, err
 			}

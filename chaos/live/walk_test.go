@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // These are the sequences that every change must pass. `make chaos-walk` plays all of them.
@@ -59,7 +59,7 @@ func TestAWalkSeesLostRowsAndIsQuiet(t *testing.T) {
 	if r.Outcome != Kept || r.Lost != rowsPerStep || !strings.Contains(strings.Join(r.Notes, "\n"), "given up: 3 rows lost") {
 		t.Fatalf("%s, with %d rows lost", r.Outcome, r.Lost)
 	}
-	if slices.ContainsFunc(session.lab.load.Watcher.Spans(), func(s history.Span) bool { return s.Writes > 0 }) || r.Acked%rowsPerStep != 0 {
+	if slices.ContainsFunc(session.lab.load.Watcher.Spans(), func(s workload.Span) bool { return s.Writes > 0 }) || r.Acked%rowsPerStep != 0 {
 		t.Errorf("the watcher has written, or the writer %d rows", r.Acked)
 	}
 }

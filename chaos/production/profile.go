@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -30,7 +29,7 @@ type Profile struct {
 	dir        string
 	pgBin      atomic.Pointer[string] // the load reads it too
 	regent     string                 // the binary
-	disk       *slowdisk.Disk
+	disk       *SlowDisk
 	archive    *archive
 	subscriber *server
 	cluster    *sandbox.Cluster
@@ -60,7 +59,7 @@ func New(ctx context.Context, s Sizes, dir, pgBin string) (p *Profile, err error
 		return p, fmt.Errorf("make the profile's directory: %w", err)
 	}
 	p.dir = dir
-	if p.disk, err = slowdisk.New(ctx, dir); err != nil {
+	if p.disk, err = NewSlowDisk(ctx, dir); err != nil {
 		return p, err
 	}
 	p.archive, err = newArchive(dir)
@@ -219,7 +218,7 @@ func (p *Profile) slow(on bool) error {
 	if on {
 		return p.disk.Set(p.Sizes.Disk)
 	}
-	return errors.Join(p.disk.Set(slowdisk.Delays{}), p.archive.lag(0, 0), p.archive.hide(false))
+	return errors.Join(p.disk.Set(Delays{}), p.archive.lag(0, 0), p.archive.hide(false))
 }
 
 // primary returns the primary and the timeline that it writes.

@@ -5,8 +5,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/pgregent/regent/chaos/slowdisk"
 )
 
 // Sizes say how large, busy and slow the database is.
@@ -17,7 +15,7 @@ type Sizes struct {
 	// Clients of pgbench together send Rate transactions a second.
 	Clients, Rate int
 	// Disk is the same for all members.
-	Disk slowdisk.Delays
+	Disk Delays
 	// Backlog is how many segments wait for the archiver when a row begins. Up to that backlog each
 	// file takes ArchiveDelay; beyond it the archiver works at full speed.
 	Backlog      int
@@ -30,7 +28,7 @@ type Sizes struct {
 func Full() Sizes {
 	return Sizes{
 		Scale: 4, FillFactor: 20, Clients: 4, Rate: 200, Backlog: 12, ArchiveDelay: 2 * time.Second, Query: time.Minute,
-		Disk: slowdisk.Delays{Write: 1050 * time.Microsecond, Replay: 2500 * time.Microsecond},
+		Disk: Delays{Write: 1050 * time.Microsecond, Replay: 2500 * time.Microsecond},
 	}
 }
 
@@ -38,7 +36,7 @@ func Full() Sizes {
 func Short() Sizes {
 	return Sizes{
 		Scale: 1, FillFactor: 50, Clients: 2, Rate: 30, Backlog: 6, ArchiveDelay: time.Second, Query: 20 * time.Second,
-		Disk: slowdisk.Delays{Write: 1800 * time.Microsecond, Replay: time.Millisecond},
+		Disk: Delays{Write: 1800 * time.Microsecond, Replay: time.Millisecond},
 	}
 }
 

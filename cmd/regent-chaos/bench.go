@@ -11,11 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/bench"
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -43,9 +41,9 @@ func benchCommand(name, short, store string) *cobra.Command {
 			case s.Runs < 1 || s.Long <= 0:
 				return errors.New("--runs and --for must be above 0")
 			case s.Takeover || s.Only == bench.SitesRow:
-				p.inside = hosts.Enter
+				p.inside = testbed.Enter
 			case p.profile != "" && os.Geteuid() == 0:
-				p.beside = volume.Serve
+				p.beside = testbed.ServeVolumes
 			}
 			return p.enter(func(o live.Options) error {
 				s.Options, s.Store = o, o.Stores[0]
@@ -81,7 +79,7 @@ func survey(ctx context.Context, s bench.Survey, profile string) error {
 		return err
 	}
 	table = fmt.Appendf(nil, "%s\n\n%s", head, table)
-	chaos.Printf(os.Stdout, "\n%s", table)
+	live.Printf(os.Stdout, "\n%s", table)
 	if err != nil {
 		return err // half a table must not replace a whole one
 	}

@@ -8,14 +8,14 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestTheComparisonOnKubernetesFillsItsTable(t *testing.T) {
 	testset.OnlyAll(t)
-	kubetest.Programs(t)
+	testcluster.KubernetesPrograms(t)
 	pgtest.BinDir(t)
 	if _, err := exec.LookPath("patroni"); err != nil {
 		pgtest.Need(t, err.Error())

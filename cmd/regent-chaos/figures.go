@@ -14,10 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/bench"
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -40,7 +39,7 @@ type figuresFlags struct {
 }
 
 func figuresCommand() *cobra.Command {
-	f := figuresFlags{stores: []string{"etcd3"}, inside: hosts.Enter}
+	f := figuresFlags{stores: []string{"etcd3"}, inside: testbed.Enter}
 	cmd := &cobra.Command{
 		Use: "figures", Short: "Measure the manual's table: Regent, Patroni and bare PostgreSQL in one run", Args: cobra.NoArgs,
 		Long: "Measure how long each event stops writes, and what the agents cost as a database grows. Print the tables, and Regent's goals.\n" +
@@ -120,9 +119,9 @@ func (f *figuresFlags) renderPages(r bench.Results) (err error) {
 	for _, s := range r.Sections() {
 		err = errors.Join(err, f.pageOf(s).write(s.Text))
 	}
-	chaos.Printf(os.Stdout, "\n%s", r.Goals())
+	live.Printf(os.Stdout, "\n%s", r.Goals())
 	if left := r.Unfinished(); len(left) > 0 {
-		chaos.Printf(os.Stdout, "\n`--again %s` measures what failed or is missing: %s\n", unfinished, strings.Join(left, ", "))
+		live.Printf(os.Stdout, "\n`--again %s` measures what failed or is missing: %s\n", unfinished, strings.Join(left, ", "))
 	}
 	return err
 }
@@ -168,13 +167,13 @@ func (f *figuresFlags) measure(ctx context.Context, o live.Options) (err error) 
 	}
 	for _, s := range r.Sections() {
 		if s.Page != "README.md" { // its table has nothing new
-			chaos.Printf(os.Stdout, "\n%s", s.Text)
+			live.Printf(os.Stdout, "\n%s", s.Text)
 		}
 	}
 	if f.root == "" || f.only != "" { // otherwise they come with the pages
-		chaos.Printf(os.Stdout, "\n%s", r.Goals())
+		live.Printf(os.Stdout, "\n%s", r.Goals())
 	}
-	chaos.Printf(os.Stdout, "\nThe run took %s.\n", time.Since(began).Round(time.Second))
+	live.Printf(os.Stdout, "\nThe run took %s.\n", time.Since(began).Round(time.Second))
 	if failed := r.Failed(); len(failed) > 0 {
 		err = errors.Join(err, fmt.Errorf("these cells failed:\n%s", strings.Join(failed, "\n")))
 	}

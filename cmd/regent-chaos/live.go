@@ -13,10 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -31,12 +29,13 @@ func (p *place) play(ctx context.Context, run func(live.Options) (live.Report, e
 		report.Machine, report.Patroni = machine, cmp.Or(patroniRelease(ctx, o), report.Patroni)
 		report.Text(os.Stdout)
 		var text bytes.Buffer
-		if err = errors.Join(err, markdown(report, &text)); ctx.Err() != nil {
+		err = errors.Join(err, markdown(report, &text))
+		if ctx.Err() != nil {
 			return err // half a table must not replace a whole one
 		}
 		failed := slices.DeleteFunc(report.Failed(), func(x live.Result) bool { return x.Program == sandbox.Patroni })
 		if len(failed) > 0 && err == nil {
-			err = fmt.Errorf("%w: %d of %d rows failed", chaos.ErrViolation, len(failed), len(report.Results))
+			err = fmt.Errorf("%w: %d of %d rows failed", live.ErrViolation, len(failed), len(report.Results))
 		}
 		if len(report.Results) == 0 {
 			return err
@@ -48,8 +47,8 @@ func (p *place) play(ctx context.Context, run func(live.Options) (live.Report, e
 
 // onHosts continues inside namespaces if possible. Otherwise it continues without them, and the rows that need them say so.
 func onHosts() (inside bool, code int, err error) {
-	inside, code, err = hosts.Enter()
-	if errors.Is(err, hosts.ErrUnavailable) {
+	inside, code, err = testbed.Enter()
+	if errors.Is(err, testbed.ErrUnavailable) {
 		_, _ = fmt.Fprintf(os.Stderr, "Members have no cables of their own: %v\n", err)
 		return true, 0, nil
 	}
@@ -110,7 +109,8 @@ func rowCommand() *cobra.Command {
 				if script, err = live.ReadScript(p.copyOf(row)); err != nil {
 					return err
 				}
-				if row = ""; !cmd.Flags().Changed("store") && !slices.Contains(script.Stores, sandbox.RaftStore) {
+				row = ""
+				if !cmd.Flags().Changed("store") && !slices.Contains(script.Stores, sandbox.RaftStore) {
 					p.stores = []string{string(script.Stores[0])}
 				}
 			}
@@ -140,7 +140,7 @@ func disturbCommand() *cobra.Command {
 				err = errors.Join(err, readJSON(p.copyOf(addTo), &earlier))
 			}
 			if volumes {
-				p.inside, p.beside = nil, volume.Serve // simulated hosts would not see what is mounted beside them
+				p.inside, p.beside = nil, testbed.ServeVolumes // simulated hosts would not see what is mounted beside them
 				if !sandbox.Entered() && os.Geteuid() != 0 {
 					err = errors.New("--volumes needs root")
 				}

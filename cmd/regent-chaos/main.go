@@ -17,9 +17,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/base/buildinfo"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
@@ -134,7 +134,7 @@ func (p *place) enter(body func(live.Options) error) (err error) {
 		return err
 	}
 	o.Dir, o.Bin, o.PGBin = base.Dir, base.Bin, base.PGBin
-	if err = body(o); errors.Is(err, chaos.ErrViolation) {
+	if err = body(o); errors.Is(err, live.ErrViolation) {
 		err = errors.Join(err, base.KeepFolder())
 	}
 	return errors.Join(err, base.Leave())
@@ -194,8 +194,8 @@ func writeJSON(file string, results any) error {
 }
 
 // thisMachine must be called before the run, whose own load it would report otherwise.
-func thisMachine(ctx context.Context, o live.Options) chaos.Machine {
-	return chaos.ThisMachine(programVersion(ctx, filepath.Join(o.PGBin, "postgres")), version)
+func thisMachine(ctx context.Context, o live.Options) testbed.Machine {
+	return testbed.ThisMachine(programVersion(ctx, filepath.Join(o.PGBin, "postgres")), version)
 }
 
 // patroniRelease returns Patroni's name with its version, or "" if it takes no part.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -21,7 +21,7 @@ func TestMain(m *testing.M) {
 		build = append(build, path)
 	}
 	pgtest.Prefer()
-	pgtest.MainBeside(m, volume.Serve, build...)
+	pgtest.MainBeside(m, testbed.ServeVolumes, build...)
 }
 
 func TestInterruptedSoakReportsAndLeavesNothing(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pgregent/regent/chaos"
 	"github.com/pgregent/regent/chaos/live"
 )
 
@@ -44,7 +43,7 @@ func (s *series) command(cmd *cobra.Command, markdown table, run func(context.Co
 // randomCommand is command for random scripts, which get a random seed and ten minutes by default.
 func (s *series) randomCommand(cmd *cobra.Command, run func(context.Context, live.Series) (live.Report, error)) {
 	summary := func(r live.Report, w io.Writer) error {
-		chaos.Printf(w, "%s\nThe command was `regent-chaos %s --seed %d`.\n", r.Machine, strings.Join(os.Args[1:], " "), s.Seed)
+		live.Printf(w, "%s\nThe command was `regent-chaos %s --seed %d`.\n", r.Machine, strings.Join(os.Args[1:], " "), s.Seed)
 		r.Summary(io.MultiWriter(w, os.Stdout))
 		return nil
 	}

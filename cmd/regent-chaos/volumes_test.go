@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/chaos/live"
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -19,7 +19,7 @@ func TestTheDisturbancesOfVolumes(t *testing.T) {
 	}
 	testset.OnlyAll(t)
 	probe := filepath.Join(pgtest.Root(t), "probe")
-	v, err := volume.Mount(pgtest.Root(t), probe)
+	v, err := testbed.MountVolume(pgtest.Root(t), probe)
 	if err != nil {
 		pgtest.Need(t, err.Error())
 	}

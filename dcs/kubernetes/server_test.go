@@ -19,12 +19,12 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 // All of these share one API server, because it starts slowly. The clients have the rights that Crunchy's operator grants.
 func TestOnARealAPIServer(t *testing.T) {
-	k := kubetest.Start(t)
+	k := testcluster.StartAPIServer(t)
 	for _, resource := range []string{"configmaps", "endpoints"} {
 		t.Run(resource, func(t *testing.T) {
 			on := served(t, k, resource)
@@ -37,7 +37,7 @@ func TestOnARealAPIServer(t *testing.T) {
 	}
 }
 
-func (w *world) logsInAsAPod(k *kubetest.Server) {
+func (w *world) logsInAsAPod(k *testcluster.APIServer) {
 	w.addPod("n1")
 	c := Config{
 		Service: k.Addr(), AccountDir: w.TempDir(), CACert: k.CAFile(), Bypass: true,
@@ -77,7 +77,7 @@ func open(t *testing.T, c Config) *Store {
 	return s
 }
 
-func env(t *testing.T, k *kubetest.Server, resource string) dcstest.Env {
+func env(t *testing.T, k *testcluster.APIServer, resource string) dcstest.Env {
 	config := func(addr, scope string) Config {
 		kubeconfig := k.Kubeconfig(t, addr, k.Token(t, resource, ""))
 		return Config{Kubeconfig: kubeconfig, Namespace: resource, Scope: scope, UseEndpoints: resource == "endpoints"}
@@ -110,7 +110,7 @@ type proxy struct {
 	deaf atomic.Bool
 }
 
-func newProxy(t *testing.T, k *kubetest.Server, token string) *proxy {
+func newProxy(t *testing.T, k *testcluster.APIServer, token string) *proxy {
 	w, p, roots := &world{T: t}, &proxy{}, x509.NewCertPool()
 	authority, err := os.ReadFile(k.CAFile())
 	w.must(err)

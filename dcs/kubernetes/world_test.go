@@ -18,7 +18,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/sandbox/kube"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -56,7 +56,7 @@ func simulated(endpoints bool) stage {
 }
 
 // served worlds share a namespace that is named after the resource.
-func served(t *testing.T, k *kubetest.Server, resource string) stage {
+func served(t *testing.T, k *testcluster.APIServer, resource string) stage {
 	k.Namespace(t, resource, resource)
 	client, err := api.New(api.Login{Kubeconfig: k.Kubeconfig(t, k.Addr(), k.Token(t, resource, ""))}, resource, nil)
 	if err != nil {

@@ -16,7 +16,7 @@
 //     working directory, never by name.
 //   - Two sandboxes never conflict, because their ports stay reserved for as long as they exist.
 //
-// Everything runs on the loopback interface, unless Options.Hosts gives each node its own Machine. Package hosts
+// Everything runs on the loopback interface, unless Options.Hosts gives each node its own Machine. Package testbed
 // provides machines whose network can be partitioned.
 //
 // A node behaves like a host with an init system: its agent is restarted whenever it exits, until the node is powered

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// Machine is a host with its own address, on which a member or a store's server runs. Package hosts implements it.
+// Machine is a host with its own address, on which a member or a store's server runs. Package testbed implements it.
 type Machine interface {
 	// Addr returns the host's IP address, which this process can reach too.
 	Addr() string

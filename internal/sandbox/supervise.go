@@ -29,7 +29,7 @@ type BaseOptions struct {
 	Also []string
 	// Keep leaves the directory in place at the end.
 	Keep bool
-	// Inside, if set, may execute the binary a third time, inside the sandbox. See hosts.Enter.
+	// Inside, if set, may execute the binary a third time, inside the sandbox. See testbed.Enter.
 	Inside func() (inside bool, code int, err error)
 	// Beside, if set, is called in the first run, with that run's privileges, before the second run starts. It gets the
 	// base and the second run's user. Its stop function is called before the cleanup.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -88,12 +88,12 @@ func TestBackupsToADirectoryDoNotEndSilently(t *testing.T) {
 func TestBackupsToS3DoNotEndSilently(t *testing.T) {
 	testset.OnlyAll(t)
 	b := newBackedUp(t)
-	s := s3server.Start(t)
+	s := machines.StartS3(t)
 	b.Must(os.WriteFile(b.dir+"/s3.pem", []byte(s.Authority), 0o600))
 	bucket := fmt.Sprintf("repo1-type=s3\nrepo1-path=/demo\nrepo1-s3-endpoint=%s\nrepo1-storage-port=%d\nrepo1-storage-ca-file=%s/s3.pem\n"+
 		"repo1-s3-uri-style=path\nrepo1-s3-bucket=%s\nrepo1-s3-region=%s\nrepo1-s3-key=%s\nrepo1-s3-key-secret=",
-		s.Host, s.Port, b.dir, s3server.Bucket, s3server.Region, s3server.Key)
-	b.story(bucket+s3server.Secret, bucket+"expired-secret", "403")
+		s.Host, s.Port, b.dir, machines.S3Bucket, machines.S3Region, machines.S3Key)
+	b.story(bucket+machines.S3Secret, bucket+"expired-secret", "403")
 }
 
 // story has the settings of a repository that works and of one that doesn't, with a word of the latter's error.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
 	"github.com/pgregent/regent/dcs/dcstest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
@@ -45,7 +45,7 @@ func unsteadyShare(t *testing.T, dice *rand.Rand) unsteady {
 }
 
 func unsteadyS3(t *testing.T, _ *rand.Rand) unsteady {
-	s, authority := s3server.Start(t), pgtest.SocketDir(t)+"/s3.pem"
+	s, authority := machines.StartS3(t), pgtest.SocketDir(t)+"/s3.pem"
 	proxy, err := dcstest.NewProxy(net.JoinHostPort(s.Host, strconv.Itoa(s.Port)))
 	if err = cmp.Or(err, os.WriteFile(authority, []byte(s.Authority), 0o600)); err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func unsteadyS3(t *testing.T, _ *rand.Rand) unsteady {
 	_, port, _ := net.SplitHostPort(proxy.Addr())
 	return unsteady{fmt.Sprintf("repo1-type=s3\nrepo1-path=/demo\nrepo1-s3-endpoint=%s\nrepo1-storage-port=%s\nrepo1-storage-ca-file=%s\n"+
 		"repo1-s3-uri-style=path\nrepo1-s3-bucket=%s\nrepo1-s3-region=%s\nrepo1-s3-key=%s\nrepo1-s3-key-secret=%s",
-		s.Host, port, authority, s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret), proxy.Cut}
+		s.Host, port, authority, machines.S3Bucket, machines.S3Region, machines.S3Key, machines.S3Secret), proxy.Cut}
 }
 
 // drill is a cluster of one member, whose repository fails during its restores.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -66,7 +66,7 @@ func TestAFruitlessRestoreCommandHoldsUpNoElection(t *testing.T) {
 
 func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 	c := prepare(t, sandbox.Options{Nodes: 2, Witnesses: 1})
-	disk, err := slowdisk.New(c.Ctx, pgtest.SocketDir(t))
+	disk, err := production.NewSlowDisk(c.Ctx, pgtest.SocketDir(t))
 	c.Must(err)
 	for _, n := range c.Nodes() {
 		n.SetEnv(disk.Env()...)
@@ -85,9 +85,9 @@ func TestAPrimaryThatIsStoppedInCrashRecoveryRejoins(t *testing.T) {
 	c.failsOver()
 
 	// Do what a leader's agent does after primary_start_timeout. The slow replay avoids a race with the recovery.
-	c.Must(disk.Set(slowdisk.Delays{Replay: 50 * time.Millisecond}))
+	c.Must(disk.Set(production.Delays{Replay: 50 * time.Millisecond}))
 	c.interruptRecovery(former, disk)
-	c.Must(disk.Set(slowdisk.Delays{}))
+	c.Must(disk.Set(production.Delays{}))
 	c.Must(former.PowerOn())
 	c.Whole()
 	c.write(1)
@@ -115,7 +115,7 @@ func TestAMemberThatWouldLackWALAfterARewindIsReinitialized(t *testing.T) {
 }
 
 // interruptRecovery starts a crashed primary by hand, and shuts it down while it replays.
-func (c *cluster) interruptRecovery(n *sandbox.Node, disk *slowdisk.Disk) {
+func (c *cluster) interruptRecovery(n *sandbox.Node, disk *production.SlowDisk) {
 	c.T.Helper()
 	before, err := disk.Delayed()
 	c.Must(errors.Join(err, os.RemoveAll(n.DataDir()+"/postmaster.pid")))

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
@@ -61,7 +61,7 @@ func TestAStandbyIsPromotedWhileS3Hangs(t *testing.T) {
 	r := c.connect(c.generatedPassword())
 	c.says(listBackups, "full backup")
 	r.step("the primary's pod is deleted", func(primary *kubelet.Pod, replicas []*kubelet.Pod) {
-		link, err := c.net.Cut(hosts.Flow{From: replicas[0].UID, To: "s3"}, hosts.Flow{From: replicas[1].UID, To: "s3"})
+		link, err := c.net.Cut(testbed.Flow{From: replicas[0].UID, To: "s3"}, testbed.Flow{From: replicas[1].UID, To: "s3"})
 		c.Must(err)
 		c.sh("kubectl delete pod --wait=false " + primary.Name)
 		ctx, cancel := context.WithTimeout(t.Context(), 2*timeout)

@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -151,9 +151,9 @@ func (r *release) rewindPrimary(primary *kubelet.Pod, replicas []*kubelet.Pod) {
 	session, err := pgconn.Connect(r.Context(), r.dsn(address(primary)))
 	r.Must(err)
 	defer func() { _ = session.Close(r.Context()) }()
-	var flows []hosts.Flow
+	var flows []testbed.Flow
 	for _, other := range []string{"api", "s3", replicas[0].UID, replicas[1].UID} {
-		flows = append(flows, hosts.Flow{From: primary.UID, To: other}, hosts.Flow{From: other, To: primary.UID})
+		flows = append(flows, testbed.Flow{From: primary.UID, To: other}, testbed.Flow{From: other, To: primary.UID})
 	}
 	link, err := r.net.Cut(flows...)
 	r.Must(err)

@@ -16,12 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/kubelet"
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox/kube"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
@@ -62,7 +61,7 @@ func TestMain(m *testing.M) {
 		build = append(build, buildFormerRelease(clone, latestRelease)...)
 		build = append(build, buildImage(clone)...)
 	}
-	pgtest.MainIn(m, hosts.Run, build...)
+	pgtest.MainIn(m, testbed.Run, build...)
 }
 
 // cluster is a Kubernetes cluster with one node, and a shell with helm and kubectl. The release is always named shop.
@@ -71,8 +70,8 @@ type cluster struct {
 	testing.TB
 	dir    string
 	env    []string
-	net    *hosts.Net
-	server *kubetest.Server
+	net    *testbed.Net
+	server *testcluster.APIServer
 	node   node
 }
 
@@ -88,10 +87,10 @@ func (n node) Pods() []*kubelet.Pod { return n.Kubelet.Pods(n.namespace) }
 func offline(t testing.TB) *cluster {
 	t.Helper()
 	testset.OnlyAll(t)
-	kubetest.Programs(t)
+	testcluster.KubernetesPrograms(t)
 	clients, err := kube.FindClients()
 	if err == nil {
-		err = hosts.Refused()
+		err = testbed.Refused()
 	}
 	if err != nil {
 		pgtest.Need(t, err.Error())
@@ -117,12 +116,12 @@ func start(t testing.TB) *cluster {
 		pgtest.Need(t, "the image has Debian's PostgreSQL 15: "+err.Error())
 	}
 	var err error
-	c.net, err = hosts.NewNet()
+	c.net, err = testbed.NewNet()
 	c.Must(err)
 	t.Cleanup(func() { c.Must(c.net.Close()) })
 	host, err := c.net.Host("api")
 	c.Must(err)
-	c.server = kubetest.StartOn(t, host.Addr()+":6443", host.Start)
+	c.server = testcluster.StartAPIServerOn(t, host.Addr()+":6443", host.Start)
 	c.server.Controllers(t)
 	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
 	c.sh("kubectl label namespace default " + restricted)
@@ -165,9 +164,9 @@ func (c *cluster) s3() bucket {
 	c.Helper()
 	host, err := c.net.Host("s3")
 	c.Must(err)
-	s, ca := s3server.StartAt(c.TB, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
+	s, ca := machines.StartS3At(c.TB, host.Addr(), host.Start), filepath.Join(c.TempDir(), "ca.crt")
 	c.Must(os.WriteFile(ca, []byte(s.Authority), 0o644))
-	return bucket{fmt.Sprintf("%s:%d", s.Host, s.Port), s3server.Bucket, s3server.Region, s3server.Key, s3server.Secret, ca}
+	return bucket{fmt.Sprintf("%s:%d", s.Host, s.Port), machines.S3Bucket, machines.S3Region, machines.S3Key, machines.S3Secret, ca}
 }
 
 // background runs a function until stop or the end of the test.

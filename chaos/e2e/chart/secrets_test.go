@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox/kube"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 const (
@@ -24,7 +24,7 @@ const (
 func withoutPods(t *testing.T) *cluster {
 	t.Helper()
 	c := offline(t)
-	c.server = kubetest.Start(t)
+	c.server = testcluster.StartAPIServer(t)
 	c.env = kube.Environment(c.env, c.server.API().AdminKubeconfig())
 	return c
 }

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/internal/sandbox/workload"
@@ -116,7 +115,7 @@ func TestTwoClustersChangeRoles(t *testing.T) {
 	work.Wait()
 	rows, err := workload.Rows(a.Ctx, dsn, workload.Table)
 	a.Must(err)
-	if lost, both := writer.Log().Missing(rows), history.Overlaps(writer.Spans()); len(lost)+len(both) > 0 {
+	if lost, both := writer.Log().Missing(rows), workload.Overlaps(writer.Spans()); len(lost)+len(both) > 0 {
 		t.Errorf("lost: %v; two primaries: %v", lost, both)
 	}
 	t.Logf("%d rows acknowledged", writer.Acked())

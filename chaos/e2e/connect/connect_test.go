@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -18,14 +18,14 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	pgtest.MainIn(m, hosts.Run, append(ways.ManualFiles(root), "./cmd/regent", "./cmd/regent-keeper")...)
+	pgtest.MainIn(m, testbed.Run, append(ways.ManualFiles(root), "./cmd/regent", "./cmd/regent-keeper")...)
 }
 
 // newSession has the default timings, for which the manual's timeouts are meant, and an application that connects in every way.
 func newSession(t *testing.T) *live.Session {
 	t.Helper()
 	testset.OnlyAll(t)
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
 	for _, path := range []string{"/usr/sbin/haproxy", "/usr/sbin/pgbouncer", "/usr/sbin/ip", "/usr/bin/arping"} {

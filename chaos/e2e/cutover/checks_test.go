@@ -16,7 +16,6 @@ import (
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -42,7 +41,7 @@ func (s *site) writes() {
 }
 
 // missing are the acknowledged rows that the primary lacks.
-func (s *site) missing() []history.Ack {
+func (s *site) missing() []workload.Ack {
 	s.T.Helper()
 	log := s.writer.Log() // before the rows are read: the writer goes on
 	rows, err := workload.Rows(s.Ctx, s.Leader.DSN(), workload.Table)

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/kube/kubetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -12,7 +12,7 @@ import (
 // onKubernetes is inProduction, with commands that find only the test's API server.
 func onKubernetes(t *testing.T, c cell, major int) *site {
 	testset.OnlyAll(t)
-	kubetest.Programs(t)
+	testcluster.KubernetesPrograms(t)
 	t.Setenv("KUBERNETES_SERVICE_HOST", "")
 	s := inProduction(t, c, major)
 	t.Setenv("KUBECONFIG", s.Kubeconfig())

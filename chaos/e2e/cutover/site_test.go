@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
 	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	if path, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, path)
 	}
-	pgtest.MainIn(m, hosts.Run, build...)
+	pgtest.MainIn(m, testbed.Run, build...)
 }
 
 const (
@@ -74,7 +74,7 @@ func newSite(t testing.TB, within time.Duration) *site {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), within)
@@ -92,14 +92,14 @@ func (s *site) options(c cell, pgBin string) sandbox.Options {
 
 // start brings the cluster up, with the tablespace and the application's role.
 func (s *site) start(c cell, o sandbox.Options) {
-	place := hosts.Options{Dir: filepath.Join(s.dir, "h"), Cluster: o, Store: c.store}
+	place := testbed.Options{Dir: filepath.Join(s.dir, "h"), Cluster: o, Store: c.store}
 	if c.store != sandbox.RaftStore {
 
 		if _, err := os.Stat(filepath.Join(o.Bin, c.store.Program())); err != nil {
 			pgtest.Need(s.T, "no etcd: scripts/etcd-server.sh builds one")
 		}
 	}
-	raised, err := hosts.Raise(s.Ctx, place)
+	raised, err := testbed.New(s.Ctx, place)
 	s.Must(err)
 	s.Cluster = raised.Cluster
 	s.T.Cleanup(func() {

@@ -13,13 +13,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { pgtest.MainIn(m, hosts.Run, "./cmd/regent", "./cmd/regent-keeper") }
+func TestMain(m *testing.M) { pgtest.MainIn(m, testbed.Run, "./cmd/regent", "./cmd/regent-keeper") }
 
 // cluster is two members in strict synchronous mode, so a commit returns only if both work. They archive their WAL.
 type cluster struct {
@@ -39,7 +39,7 @@ func newCluster(t *testing.T) *cluster {
 		Nodes: 2, Witnesses: 1, Sync: true, Shared: "synchronous_mode_strict: true", SmallSegments: true,
 		TTL: 6 * time.Second, LoopWait: time.Second, RetryTimeout: 2 * time.Second,
 	})
-	if !hosts.Inside() {
+	if !testbed.Inside() {
 		pgtest.Need(t, "the disks need a mount namespace")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)

@@ -15,14 +15,13 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestMain(m *testing.M) {
-	pgtest.Main(m, append(storetest.Former(), "./cmd/regent", "./cmd/regent-keeper")...)
+	pgtest.Main(m, append(testcluster.Former(), "./cmd/regent", "./cmd/regent-keeper")...)
 }
 
 // password is that of app on the source. It needs quoting everywhere. Tests look for secret, which no quoting changes.

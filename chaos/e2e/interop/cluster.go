@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -228,7 +227,7 @@ func (l *Load) End(ctx context.Context) (Figures, error) {
 		f.Longest = log.LongestGap(log.Acks[0].Acked, log.Acks[f.Acked-1].Acked).Length()
 	}
 	err := errors.Join(l.errs[:]...)
-	for _, o := range history.Overlaps(append(l.Watcher.Spans(), l.Spans()...)) {
+	for _, o := range workload.Overlaps(append(l.Watcher.Spans(), l.Spans()...)) {
 		if o.Proven {
 			err = errors.Join(err, fmt.Errorf("two primaries: %s", o))
 		}

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/storetest"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
 
 // The tests mostly wait for leases. So up to three run in parallel even on two cores, unless -parallel is given.
@@ -12,5 +12,5 @@ func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "3"); err != nil {
 		panic(err)
 	}
-	storetest.Main(m, storetest.Former()...)
+	testcluster.Main(m, testcluster.Former()...)
 }

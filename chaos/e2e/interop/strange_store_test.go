@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // Regent is started with an empty store on a standby that Patroni has stopped, while the original cluster keeps running
@@ -74,7 +74,7 @@ func TestAStandbyWithAnEmptyStoreIsNotPromoted(t *testing.T) {
 		t.Error(err)
 	}
 	for _, s := range load.Watcher.Spans() {
-		if s.Node == standby.Name() && s.Role == history.Primary {
+		if s.Node == standby.Name() && s.Role == workload.Primary {
 			t.Errorf("%s was promoted", standby.Name())
 		}
 	}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // syncStory is a test of a mixed cluster in synchronous mode. n1 and n2 run different agents, and take turns as primary
@@ -215,7 +215,7 @@ func (w syncStory) kill() {
 func (w syncStory) onlyLed(since time.Duration, heir, old *sandbox.Node) error {
 	var led []string
 	for _, s := range append(w.load.Watcher.Spans(), w.load.Spans()...) {
-		if s.Role == history.Primary && s.LastAnswered > since && s.Node != old.Name() {
+		if s.Role == workload.Primary && s.LastAnswered > since && s.Node != old.Name() {
 			led = append(led, s.Node)
 			if s.Node != heir.Name() {
 				return fmt.Errorf("%s led: %s", s.Node, s)

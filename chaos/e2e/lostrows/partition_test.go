@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
@@ -29,14 +29,14 @@ func TestMain(m *testing.M) {
 	if page, err := os.ReadFile("../../../docs/lost-rows.md"); err == nil {
 		_ = os.Setenv(pageEnv, string(page)) // the test fails without it
 	}
-	pgtest.MainIn(m, hosts.Run, "./cmd/regent", "./cmd/regent-keeper")
+	pgtest.MainIn(m, testbed.Run, "./cmd/regent", "./cmd/regent-keeper")
 }
 
 const table = "orders"
 
 type cluster struct {
 	testcluster.Kit
-	site *hosts.Site
+	site *testbed.Testbed
 }
 
 // whole returns the primary when all other members stream from it.
@@ -64,12 +64,12 @@ func (c *cluster) sh(n *sandbox.Node, script string, env ...string) string {
 }
 
 func start(t *testing.T) *cluster {
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	site, err := hosts.Raise(ctx, hosts.Options{Dir: filepath.Join(pgtest.SocketDir(t), "site"), Cluster: sandbox.Options{
+	site, err := testbed.New(ctx, testbed.Options{Dir: filepath.Join(pgtest.SocketDir(t), "site"), Cluster: sandbox.Options{
 		Bin: filepath.Dir(pgtest.Binary(t, "regent")), PGBin: pgtest.BinDir(t), Shared: "regent: {save_lost_rows: 0}",
 		TTL: 10 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 	}})
@@ -105,7 +105,7 @@ func TestAcknowledgedRowsAreOnThePrimaryOrSaved(t *testing.T) {
 	defer writer.Wait()
 	defer stop()
 	c.Must(w.Await(c.Ctx, 300, 0))
-	link, err := c.site.Cut(hosts.Partition{Hosts: []string{old.Name()}})
+	link, err := c.site.Cut(testbed.Partition{Hosts: []string{old.Name()}})
 	c.Must(err)
 	c.Await("another member is the primary", func() bool {
 		return slices.ContainsFunc(c.Nodes(), func(n *sandbox.Node) bool {

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
 )
 
 var tableMB = flag.Int("table-mb", 4, "the size of each of the twenty tables in the test of a night's backup")
@@ -80,7 +80,7 @@ func (n *network) inBucket(dir, pattern, options string) string {
 	file := strings.Fields(n.say("pg1", list+dir+" | grep -E '"+pattern+"'"))[0]
 	return n.say("backup", fmt.Sprintf("curl -sSf --noproxy '*' --cacert /srv/s3/cert.pem --aws-sigv4 aws:amz:%s:s3 -u %s:%s "+
 		"-H 'x-amz-content-sha256: UNSIGNED-PAYLOAD' https://%s/%s/db/%s/%s %s",
-		s3server.Region, s3server.Key, s3server.Secret, addresses["backup"], s3server.Bucket, dir, file, options))
+		machines.S3Region, machines.S3Key, machines.S3Secret, addresses["backup"], machines.S3Bucket, dir, file, options))
 }
 
 const (
@@ -129,10 +129,10 @@ func TestEncryptedBackupsRestoreToEveryListedMoment(t *testing.T) {
 
 func (n *network) applyEncrypted() {
 	n.Helper()
-	s3 := s3server.StartOn(n.T, n.machine("backup"))
+	s3 := machines.StartS3On(n.T, n.machine("backup"))
 	n.expect("admin", "cat > s3.crt <<END\n"+s3.Authority+"END\n"+fmt.Sprintf("AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s "+planThree+
 		"--app-hosts 10.0.0.20 --backups s3://%s/db --s3-endpoint %s --s3-region %s --s3-ca s3.crt --encrypt-backups --verify-in /var/tmp %s",
-		s3server.Key, s3server.Secret, s3server.Bucket, s3.Host, s3server.Region, "--full-on"+farDay+" --verify-on"+farDay),
+		machines.S3Key, machines.S3Secret, machines.S3Bucket, s3.Host, machines.S3Region, "--full-on"+farDay+" --verify-on"+farDay),
 		"THE BACKUPS ARE LOST")
 	n.expect("admin", "echo 'pgbackrest: {repo1-retention-full: 3}' >> shop/cluster.yml; "+applyShop, "is as planned.")
 	n.say("admin", "echo 'postgresql: {parameters: {track_commit_timestamp: on}}' >> shop/cluster.yml; "+applyShop+"--restart")

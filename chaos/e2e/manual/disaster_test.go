@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
 )
 
 // One cluster's backups are moved and encrypted, are rehearsed on a spare host, and then bring it back on new hosts.
@@ -54,7 +54,7 @@ func (n *network) refusesLogin(host, user, password string) {
 // moveToS3 interrupts the move twice. Each repository must restore the latest rows while it is the one with a backup.
 func (n *network) moveToS3() {
 	n.Helper()
-	s3 := s3server.StartOn(n.T, n.machine("backup"))
+	s3 := machines.StartS3On(n.T, n.machine("backup"))
 	const files = "find /srv/backup -type f -printf '%p %T@\\n' | sort"
 	restoresAll := func(options string) {
 		rows := n.say("app", "tail -n 1 acknowledged")
@@ -67,7 +67,7 @@ runuser -u postgres -- /usr/lib/postgresql/15/bin/pg_ctl stop -D /var/tmp/copy/d
 	n.exits(1, "regent init shop --encrypt-backups; "+applyShop, "a new --backups")
 	n.say("admin", "cat > s3.crt <<END\n"+s3.Authority+"END\n"+fmt.Sprintf("AWS_ACCESS_KEY_ID=%s AWS_SECRET_ACCESS_KEY=%s regent init shop "+
 		"--backups s3://%s/db --s3-endpoint %s --s3-region %s --s3-ca s3.crt",
-		s3server.Key, s3server.Secret, s3server.Bucket, s3.Host, s3server.Region))
+		machines.S3Key, machines.S3Secret, machines.S3Bucket, s3.Host, machines.S3Region))
 	n.undisturbed(func() {
 		n.interrupt("", "[2/", ctrlC)
 		n.interrupt("", "Making a full backup", ctrlC)

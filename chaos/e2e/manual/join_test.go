@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/internal/s3server"
+	"github.com/pgregent/regent/chaos/machines"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
@@ -206,7 +206,7 @@ func TestJoinRefusesWhatIsWrongAndSurvivesKills(t *testing.T) {
 // The names would be a boolean, a number and SQL if they were not quoted.
 func TestJoinWithS3AWitnessSitesAndAnOwnAuthority(t *testing.T) {
 	n := withPackages(t)
-	s3 := s3server.StartOn(t, n.machine("backup"))
+	s3 := machines.StartS3On(t, n.machine("backup"))
 	n.say("admin", "cat > s3.crt <<END\n"+s3.Authority+"END\n"+`
 openssl req -x509 -days 900 -newkey rsa:2048 -noenc -subj /CN=root -keyout root.key -out root.crt
 openssl req -x509 -days 100 -newkey rsa:2048 -passout pass:open -subj /CN=issuer -CA root.crt -CAkey root.key -keyout ca.key -out ca.crt
@@ -216,14 +216,14 @@ cat root.crt >> ca.crt`)
 regent init no --dir shop 0123=10.0.0.11@1 on=10.0.0.12@2 --witness null=10.0.0.13@3 --clients 10.0.0.20 --port 6000 --rest-port 6001 \
   --backups 's3://%s/a b' --s3-endpoint %s --s3-region %s --s3-ca s3.crt --ca-cert ca.crt --ca-key ca.key \
   --user "o'Neil; \"x\" :y \\" --database 'база select'
-cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar shop/pg3.tar`, s3server.Key, secret, bucket, s3.Host, s3server.Region)
+cp shop/0123.tar shop/pg1.tar; cp shop/on.tar shop/pg2.tar; cp shop/null.tar shop/pg3.tar`, machines.S3Key, secret, bucket, s3.Host, machines.S3Region)
 	}
 	const join = "regent join pg?.tar"
-	n.plan(plan("wrong", s3server.Bucket), "pg1")
+	n.plan(plan("wrong", machines.S3Bucket), "pg1")
 	n.refused("pg1", join, "403")
-	n.plan(plan(s3server.Secret, "missing"), "pg1")
+	n.plan(plan(machines.S3Secret, "missing"), "pg1")
 	n.refused("pg1", join, "404")
-	n.plan(plan(s3server.Secret, s3server.Bucket), "pg1", "pg2", "pg3", "app")
+	n.plan(plan(machines.S3Secret, machines.S3Bucket), "pg1", "pg2", "pg3", "app")
 	n.expect("pg3", join, "waits for 0123, on")
 	n.expect("pg1", "install -d -o postgres '/opt/my 100%'; "+join+" --data-dir '/opt/my 100%/data'", "waits for on")
 	n.expect("pg2", join, "The first backup is in s3://")

@@ -16,7 +16,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
@@ -27,7 +26,7 @@ import (
 
 var patroni = flag.String("patroni", "", "play the runbooks on this Patroni binary, which has patronictl beside it")
 
-func TestMain(m *testing.M) { storetest.Main(m) }
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 const (
 	// ttl is Patroni's minimum.

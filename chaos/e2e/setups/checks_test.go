@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
@@ -244,6 +244,6 @@ func (s *story) checkClients(step string, from time.Duration) time.Duration {
 
 func (s *story) checkJournals() {
 	if *patroni == "" {
-		s.Must(arena.ReplayJournals(s.Ctx, s.Cluster))
+		s.Must(testbed.ReplayJournals(s.Ctx, s.Cluster))
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -29,7 +29,7 @@ const (
 type cluster struct {
 	testcluster.Kit
 	setup setup
-	site  *hosts.Site
+	site  *testbed.Testbed
 	// dir holds the backup repository, and the mount point "local", where each host has files of its own.
 	dir, pgBin string
 	loopWait   time.Duration
@@ -48,10 +48,10 @@ func layOut(t *testing.T, s setup) *cluster {
 		list, _ := c.try(c.Nodes()[0], "list")
 		return list
 	}
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
-	o := hosts.Options{Dir: filepath.Join(c.dir, "a"), Cluster: c.options(), Store: sandbox.StoreKind(s["store"])}
+	o := testbed.Options{Dir: filepath.Join(c.dir, "a"), Cluster: c.options(), Store: sandbox.StoreKind(s["store"])}
 	if server := o.Store.Program(); server != "" {
 		o.Server = pgtest.Binary(t, server)
 	}
@@ -61,7 +61,7 @@ func layOut(t *testing.T, s setup) *cluster {
 	if *patroni != "" {
 		o.Program = sandbox.Patroni
 	}
-	a, err := hosts.Raise(ctx, o)
+	a, err := testbed.New(ctx, o)
 	c.Must(err)
 	t.Cleanup(func() { c.Must(a.Close()) })
 	c.Cluster, c.site, c.loopWait = a.Cluster, a, o.Cluster.LoopWait

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 	if path, err := etcdtest.Find(etcdtest.V37); err == nil {
 		build = append(build, path)
 	}
-	pgtest.MainIn(m, hosts.Run, build...)
+	pgtest.MainIn(m, testbed.Run, build...)
 }
 
 type dimension struct {

@@ -10,8 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/internal/sandbox/workload"
@@ -20,7 +19,7 @@ import (
 // story is the state of one play.
 type story struct {
 	*cluster
-	load *arena.Load
+	load *testbed.Load
 
 	// lost are the rows that earlier steps were allowed to lose.
 	lost []int64
@@ -67,7 +66,7 @@ func play(t *testing.T, set setup) {
 	t.Log(set)
 	s := &story{cluster: layOut(t, set)}
 	s.bootstrap()
-	s.load = arena.NewLoad(s.Cluster, workload.WriterConfig{Every: 10 * time.Millisecond, Pause: 50 * time.Millisecond})
+	s.load = testbed.NewLoad(s.Cluster, workload.WriterConfig{Every: 10 * time.Millisecond, Pause: 50 * time.Millisecond})
 	s.Must(s.load.Run(s.Ctx, func(context.Context) error {
 		s.step("join", (*story).join)
 		for _, step := range steps {
@@ -215,7 +214,7 @@ func (s *story) loseHost() {
 		return
 	}
 	s.allowed = allowance{outage: s.ttl(), newPrimary: true, lostRows: s.setup["mode"] == "async"}
-	_, err := s.site.Cut(hosts.Partition{Hosts: []string{dead.Name()}})
+	_, err := s.site.Cut(testbed.Partition{Hosts: []string{dead.Name()}})
 	s.Must(err)
 	s.locally(dead, "DELETE FROM stock")
 	s.Must(dead.KillNode())

@@ -12,9 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/arena"
 	"github.com/pgregent/regent/chaos/judge"
-	"github.com/pgregent/regent/chaos/storetest"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -26,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	pgtest.Prefer()
-	storetest.Main(m)
+	testcluster.Main(m)
 }
 
 // TestAMoveBetweenStoresUnderAWriter migrates a real cluster under load from the embedded store to etcd, to Consul and
@@ -53,7 +52,7 @@ func TestAMoveBetweenStoresUnderAWriter(t *testing.T) {
 	if _, err := c.AwaitStreaming(ctx); err != nil {
 		t.Fatal(err)
 	}
-	load := arena.NewLoad(c, workload.WriterConfig{})
+	load := testbed.NewLoad(c, workload.WriterConfig{})
 	regent := pgtest.Binary(t, "regent")
 	raft := func(n *sandbox.Node) string { return n.RaftSection() }
 	at := func(s *sandbox.StoreServer) func(*sandbox.Node) string {
@@ -126,7 +125,7 @@ func (l leg) arguments(primary *sandbox.Node) ([]string, error) {
 }
 
 // check runs the migration on a healthy cluster, waits until it is healthy again, and checks what the clients saw.
-func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *arena.Load, regent string) error {
+func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *testbed.Load, regent string) error {
 	before, err := settle(ctx, c, load)
 	if err != nil {
 		return err
@@ -156,7 +155,7 @@ func (l leg) check(ctx context.Context, t *testing.T, c *sandbox.Cluster, load *
 }
 
 // settle returns the primary when all agents are healthy, all replicas stream and inserts are acknowledged.
-func settle(ctx context.Context, c *sandbox.Cluster, load *arena.Load) (*sandbox.Node, error) {
+func settle(ctx context.Context, c *sandbox.Cluster, load *testbed.Load) (*sandbox.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, 28*time.Second+c.TTL())
 	defer cancel()
 	for _, n := range c.Nodes() {

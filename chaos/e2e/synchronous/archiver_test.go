@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -18,7 +18,7 @@ func TestAHangingArchiverKeepsNoLeaderLock(t *testing.T) {
 	for name, stop := range map[string]func(*cluster){
 		"a blackout": func(c *cluster) {
 			for _, n := range c.Nodes() {
-				c.cut(hosts.Partition{Hosts: []string{n.Name()}})
+				c.cut(testbed.Partition{Hosts: []string{n.Name()}})
 			}
 			began := time.Now()
 			c.Await("the primary stops serving", func() bool { return c.nobodyServes() && time.Since(began) > 11*time.Second })
@@ -32,7 +32,7 @@ func TestAHangingArchiverKeepsNoLeaderLock(t *testing.T) {
 			need(t)
 			dir := pgtest.SocketDir(t)
 			o := sandbox.Options{Shared: quorumMode, TTL: 20 * time.Second, LoopWait: 5 * time.Second, RetryTimeout: 5 * time.Second}
-			c := start(t, hosts.Options{Cluster: o}, func(c *cluster) {
+			c := start(t, testbed.Options{Cluster: o}, func(c *cluster) {
 				command := "cd " + dir + "; if mv stall stalled; then while [ -e stalled ]; do sleep 0.2; done; touch ended; fi 2>/dev/null"
 				for _, n := range c.Nodes() {
 					c.Must(n.AmendConfig("shared_buffers:", "archive_mode: 'on'\n        archive_command: '"+command+"'\n        shared_buffers:"))

@@ -16,7 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
@@ -31,7 +31,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	pgtest.MainIn(m, hosts.Run, append([]string{"./cmd/regent", "./cmd/regent-keeper"}, storeTools()...)...)
+	pgtest.MainIn(m, testbed.Run, append([]string{"./cmd/regent", "./cmd/regent-keeper"}, storeTools()...)...)
 }
 
 const quorumMode = "synchronous_mode: quorum"
@@ -39,7 +39,7 @@ const quorumMode = "synchronous_mode: quorum"
 // cluster is a running site with a writer on each member.
 type cluster struct {
 	testcluster.Kit
-	site *hosts.Site
+	site *testbed.Testbed
 	// primary and key are the values that whole last found.
 	key events.Sync
 
@@ -53,20 +53,20 @@ func need(t *testing.T) {
 	if testing.Short() {
 		t.Skip("real clusters are left out of -short")
 	}
-	if err := hosts.Refused(); err != nil {
+	if err := testbed.Refused(); err != nil {
 		pgtest.Need(t, err.Error())
 	}
 }
 
 // onEtcd is for tests that kill most members, or the store alone.
-func onEtcd(t *testing.T, o sandbox.Options) hosts.Options {
+func onEtcd(t *testing.T, o sandbox.Options) testbed.Options {
 	t.Helper()
 	need(t)
-	return hosts.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V34), Cluster: o}
+	return testbed.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V34), Cluster: o}
 }
 
 // start returns when all members stream, commits wait for standbys, and rows are being written.
-func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
+func start(t *testing.T, o testbed.Options, prepare ...func(*cluster)) *cluster {
 	t.Helper()
 	need(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
@@ -77,7 +77,7 @@ func start(t *testing.T, o hosts.Options, prepare ...func(*cluster)) *cluster {
 	if o.Cluster.TTL == 0 {
 		o.Cluster.TTL, o.Cluster.LoopWait, o.Cluster.RetryTimeout = 6*time.Second, time.Second, 2*time.Second
 	}
-	site, err := hosts.Raise(ctx, o)
+	site, err := testbed.New(ctx, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -267,7 +267,7 @@ func (c *cluster) kill(nodes ...*sandbox.Node) {
 	}
 }
 
-func (c *cluster) cut(p hosts.Partition) *hosts.Link {
+func (c *cluster) cut(p testbed.Partition) *testbed.Link {
 	c.T.Helper()
 	l, err := c.site.Cut(p)
 	c.Must(err)

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -20,7 +20,7 @@ import (
 type calls string
 
 // startWithCalls starts a cluster with the default lease, which lasts far longer than a takeover after its retry_timeout.
-func startWithCalls(t *testing.T, o hosts.Options) (*cluster, calls) {
+func startWithCalls(t *testing.T, o testbed.Options) (*cluster, calls) {
 	t.Helper()
 	need(t)
 	dir := pgtest.SocketDir(t)
@@ -53,11 +53,11 @@ func (c *cluster) awaitCall(file calls, n *sandbox.Node, role string, after time
 }
 
 // replaces cuts the primary off, and checks that it stops serving long before its lease ends.
-func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
+func replaces(t *testing.T, o testbed.Options, way testbed.Way) {
 	c, file := startWithCalls(t, o)
 	old := c.Leader
 	began := time.Now()
-	link := c.cut(hosts.Partition{Hosts: []string{old.Name()}, Way: way})
+	link := c.cut(testbed.Partition{Hosts: []string{old.Name()}, Way: way})
 	var stopped, promoted time.Time
 	var next *sandbox.Node
 	for stopped.IsZero() || next == nil {
@@ -93,30 +93,30 @@ func replaces(t *testing.T, o hosts.Options, way hosts.Way) {
 func TestAReplacedPrimaryStopsServing(t *testing.T) {
 	t.Run("both ways", func(t *testing.T) {
 		strict := sandbox.Setup{Logins: sandbox.PasswordFileLogins, Rejoin: sandbox.RewindAsOwnRole, Debian: true, Watchdog: true}
-		replaces(t, hosts.Options{Cluster: sandbox.Options{Setup: strict}}, hosts.Both)
+		replaces(t, testbed.Options{Cluster: sandbox.Options{Setup: strict}}, testbed.Both)
 	})
-	for _, way := range []hosts.Way{hosts.Out, hosts.In} {
+	for _, way := range []testbed.Way{testbed.Out, testbed.In} {
 		t.Run("only "+string(way), func(t *testing.T) {
 			testset.OnlyAll(t)
-			replaces(t, hosts.Options{}, way)
+			replaces(t, testbed.Options{}, way)
 		})
 	}
 	t.Run("two members and a witness", func(t *testing.T) {
 		testset.OnlyAll(t)
-		replaces(t, hosts.Options{Cluster: sandbox.Options{Nodes: 2, Witnesses: 1}}, hosts.Both)
+		replaces(t, testbed.Options{Cluster: sandbox.Options{Nodes: 2, Witnesses: 1}}, testbed.Both)
 	})
 	t.Run("quorum on etcd", func(t *testing.T) {
 		testset.OnlyAll(t)
-		replaces(t, onEtcd(t, sandbox.Options{Shared: quorumMode}), hosts.Both)
+		replaces(t, onEtcd(t, sandbox.Options{Shared: quorumMode}), testbed.Both)
 	})
 }
 
 // All members are cut off from each other, so none takes over.
 func TestAPrimaryThatNobodyReplacedServesAgain(t *testing.T) {
-	c, file := startWithCalls(t, hosts.Options{})
+	c, file := startWithCalls(t, testbed.Options{})
 	old, began := c.Leader, time.Now()
 	for _, n := range c.Nodes() {
-		c.cut(hosts.Partition{Hosts: []string{n.Name()}})
+		c.cut(testbed.Partition{Hosts: []string{n.Name()}})
 	}
 	c.awaitCall(file, old, "demoted", began)
 	c.Await("the primary stops serving", c.nobodyServes)
@@ -134,7 +134,7 @@ func TestAnOutageOfTheStoreAloneStopsNoPrimaryWithinItsLease(t *testing.T) {
 	testset.OnlyAll(t)
 	c, _ := startWithCalls(t, onEtcd(t, sandbox.Options{}))
 	old := c.Leader
-	link := c.cut(hosts.Partition{Hosts: []string{c.site.Stores.Members[0].Name()}})
+	link := c.cut(testbed.Partition{Hosts: []string{c.site.Stores.Members[0].Name()}})
 	c.throughout(8*time.Second, "the primary serves", func() bool { return c.serves(old) && c.health(old, "/primary") == http.StatusOK })
 	c.goesOn(old)
 	c.Must(link.Heal())
@@ -144,12 +144,12 @@ func TestAnOutageOfTheStoreAloneStopsNoPrimaryWithinItsLease(t *testing.T) {
 // The standbys stream, and admit no connection from the leader.
 func TestAPrimaryServesStandbysBehindAFirewall(t *testing.T) {
 	testset.OnlyAll(t)
-	c, _ := startWithCalls(t, hosts.Options{})
+	c, _ := startWithCalls(t, testbed.Options{})
 	leader, named, third := c.roles()
 	for _, n := range []*sandbox.Node{named, third} {
 		postgres, rest, _ := n.Ports()
-		_, err := c.site.Net.Cut(hosts.Flow{From: leader.Name(), To: n.Name(), ToPort: postgres},
-			hosts.Flow{From: leader.Name(), To: n.Name(), ToPort: rest})
+		_, err := c.site.Net.Cut(testbed.Flow{From: leader.Name(), To: n.Name(), ToPort: postgres},
+			testbed.Flow{From: leader.Name(), To: n.Name(), ToPort: rest})
 		c.Must(err)
 	}
 	healthy := func() bool { return c.serves(leader) && c.health(leader, "/primary") == http.StatusOK }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
@@ -13,8 +13,8 @@ import (
 // outgoing connections.
 func TestAPrimaryThatRejectsConnectionsStopsServing(t *testing.T) {
 	testset.OnlyAll(t) // it needs iptables
-	c, _ := startWithCalls(t, hosts.Options{})
-	if !hosts.Inside() {
+	c, _ := startWithCalls(t, testbed.Options{})
+	if !testbed.Inside() {
 		t.Fatal("this is not the test's own network")
 	}
 	old, named, _ := c.roles()

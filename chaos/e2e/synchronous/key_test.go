@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
@@ -42,7 +42,7 @@ func TestARememberedSyncKeyHidesNoMemberThatIsAhead(t *testing.T) {
 	c.Await("the primary steps down", c.nobodyServes)
 	c.Must(etcd.Restore(""))
 	// The stale member is alone with the new store at first.
-	link := c.cut(hosts.Partition{Hosts: []string{leader.Name(), third.Name()}, Traffic: hosts.Store})
+	link := c.cut(testbed.Partition{Hosts: []string{leader.Name(), third.Name()}, Traffic: testbed.Store})
 	c.Must(etcd.Start())
 	c.Must(stale.PowerOn())
 	c.Await("it leads, with what it has got from the others", func() bool { return c.serves(stale) })
@@ -53,7 +53,7 @@ func TestARememberedSyncKeyHidesNoMemberThatIsAhead(t *testing.T) {
 
 func TestSomethingElseUnderAMembersNameIsReportedAndNotWaitedFor(t *testing.T) {
 	testset.OnlyAll(t)
-	c := start(t, hosts.Options{})
+	c := start(t, testbed.Options{})
 	leader, named, third := c.roles()
 	c.impersonate(named)
 	c.awaitNamed(third)

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
@@ -21,7 +21,7 @@ func (c *cluster) awaitSlotsInUse() {
 }
 
 func TestWALIsFetchedFromAStandbyThatMayNotLead(t *testing.T) {
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}})
+	c := start(t, testbed.Options{Cluster: sandbox.Options{Shared: quorumMode}})
 	leader, behind, ahead := c.roles()
 	c.starve(behind)
 	// A living leader would take a standby with that tag out of the quorum.
@@ -40,7 +40,7 @@ func TestWALIsFetchedFromAStandbyThatMayNotLead(t *testing.T) {
 func TestAFailoverToALaggingQuorumStandbyCatchesUpFirst(t *testing.T) {
 	failOver := func(t *testing.T, dead bool) {
 		testset.OnlyAll(t)
-		c := start(t, hosts.Options{Cluster: sandbox.Options{
+		c := start(t, testbed.Options{Cluster: sandbox.Options{
 			Shared: quorumMode, TTL: 15 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second,
 		}}, func(c *cluster) {
 			for _, n := range c.Nodes() { // or the other standby becomes leader before the operator's request
@@ -78,7 +78,7 @@ func TestAVoteIsNotTakenBackForAPrimaryWithoutItsAgent(t *testing.T) {
 	agent, err := leader.Freeze(sandbox.Agent)
 	c.Must(err)
 	c.Await("the leader key is gone", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
-	link := c.cut(hosts.Partition{Hosts: []string{leader.Name()}, Others: []string{far.Name()}})
+	link := c.cut(testbed.Partition{Hosts: []string{leader.Name()}, Others: []string{far.Name()}})
 	late, err := far.Freeze(sandbox.Agent)
 	c.Must(err)
 	c.Must(near.PatchConfig(c.Ctx, `{"pause": null}`))

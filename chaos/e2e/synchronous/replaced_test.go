@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/quorum"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -20,7 +20,7 @@ import (
 func TestARestoredLeaderWaitsForItsSynchronousStandby(t *testing.T) {
 	need(t)
 	dir := pgtest.SocketDir(t)
-	c := start(t, hosts.Options{Cluster: sandbox.Options{
+	c := start(t, testbed.Options{Cluster: sandbox.Options{
 		Postgres: fmt.Sprintf("create_replica_methods: [basebackup, tape]\ntape: {command: %s/tape, no_leader: true}", dir),
 	}})
 	script := fmt.Sprintf("#!/bin/sh\nfor a; do case $a in --datadir=*) cp -a %s/backup/. \"${a#*=}\" || exit;; esac; done\n", dir)
@@ -76,7 +76,7 @@ func (c *cluster) putBack() {
 }
 
 func TestAStandbyFromASnapshotLeadsOnlyByAnOperatorsWord(t *testing.T) {
-	c := start(t, hosts.Options{})
+	c := start(t, testbed.Options{})
 	leader, named, _ := c.roles()
 	c.putBack()
 	out := c.regent(named, "failover", "--candidate", named.Name(), "--force")

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -83,7 +83,7 @@ func TestALeaderThatCannotWriteItsKeyIsNoPrimaryForLoadBalancers(t *testing.T) {
 
 func TestTheEmbeddedStoreComesBackAtNewAddresses(t *testing.T) {
 	testset.OnlyAll(t)
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}})
+	c := start(t, testbed.Options{Cluster: sandbox.Options{Shared: quorumMode}})
 	c.Must(c.StopAll(c.Ctx))
 	var moves []string
 	for _, n := range c.Nodes() {

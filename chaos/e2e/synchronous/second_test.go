@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
@@ -45,7 +45,7 @@ func TestAQuorumSurvivesADeathDuringAChange(t *testing.T) {
 	testset.OnlyAll(t)
 	// The end of recovery lasts for as long as the member's directory has that file.
 	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode}}, withRecovery(holdUp))
+	c := start(t, testbed.Options{Cluster: sandbox.Options{Shared: quorumMode}}, withRecovery(holdUp))
 	switchover := func(from, to *sandbox.Node) {
 		_, _ = from.Switchover(c.Ctx, from.Name(), to.Name()) // it fails if the successor dies first
 	}
@@ -73,7 +73,7 @@ func TestAQuorumSurvivesADeathDuringAChange(t *testing.T) {
 
 func TestTheOnlyStandbyTakesOverFromAPrimaryInCrashRecovery(t *testing.T) {
 	testset.OnlyAll(t)
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: quorumMode, Nodes: 2, Witnesses: 1}}, withRecovery(""))
+	c := start(t, testbed.Options{Cluster: sandbox.Options{Shared: quorumMode, Nodes: 2, Witnesses: 1}}, withRecovery(""))
 	var pid int // the postmaster waits some seconds for this one, before it recovers
 	c.Must(c.Leader.Look(c.Ctx, &pid, "SELECT pid FROM pg_stat_activity WHERE backend_type = 'background writer'"))
 	c.Must(syscall.Kill(pid, syscall.SIGSTOP))
@@ -87,7 +87,7 @@ func TestAStrictQuorumHasASuccessorFromItsFirstCommit(t *testing.T) {
 	testset.OnlyAll(t)
 	const holdUp = ", recovery_end_command: 'while [ -e ../hold ]; do touch ../held; sleep 0.1; done'"
 	const strict = quorumMode + "\n    synchronous_mode_strict: true"
-	c := start(t, hosts.Options{Cluster: sandbox.Options{Shared: strict}}, withRecovery(holdUp))
+	c := start(t, testbed.Options{Cluster: sandbox.Options{Shared: strict}}, withRecovery(holdUp))
 	leader, a, b := c.roles()
 	beside := func(n *sandbox.Node, file string) string { return filepath.Join(filepath.Dir(n.DataDir()), file) }
 	for _, n := range []*sandbox.Node{a, b} {

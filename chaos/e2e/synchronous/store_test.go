@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -38,11 +38,11 @@ func onEachStore(t *testing.T, o sandbox.Options, story func(*cluster)) {
 	testset.OnlyAll(t)
 	need(t)
 	t.Run("etcd", func(t *testing.T) {
-		story(start(t, hosts.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V37), Cluster: o}))
+		story(start(t, testbed.Options{Store: sandbox.Etcd3Store, Server: etcdtest.Binary(t, etcdtest.V37), Cluster: o}))
 	})
 	t.Run("consul", func(t *testing.T) {
 		o.TTL, o.LoopWait, o.RetryTimeout = 20*time.Second, time.Second, 3*time.Second
-		story(start(t, hosts.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}))
+		story(start(t, testbed.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}))
 	})
 }
 
@@ -55,9 +55,9 @@ func (c *cluster) backUpStore() (restore func()) {
 	c.goesOn(c.Leader) // etcd writes its database in batches
 	c.Must(c.store().Snapshot(c.Ctx, file))
 	return func() {
-		var links []*hosts.Link // Consul restores only while it runs, and would serve its current keys until then
+		var links []*testbed.Link // Consul restores only while it runs, and would serve its current keys until then
 		for _, n := range c.Nodes() {
-			links = append(links, c.cut(hosts.Partition{Hosts: []string{n.Name()}, Traffic: hosts.Store}))
+			links = append(links, c.cut(testbed.Partition{Hosts: []string{n.Name()}, Traffic: testbed.Store}))
 		}
 		c.Must(c.store().RestoreSnapshot(c.Ctx, file, "--bump-revision", "1000000000", "--mark-compacted"))
 		for _, link := range links {
@@ -103,7 +103,7 @@ func TestARestoredLeaderKeyIsNoHandOver(t *testing.T) {
 		_, err := old.Switchover(c.Ctx, old.Name(), next.Name())
 		c.Must(err)
 		c.whole()
-		link := c.cut(hosts.Partition{Hosts: []string{old.Name()}, Others: []string{next.Name()}})
+		link := c.cut(testbed.Partition{Hosts: []string{old.Name()}, Others: []string{next.Name()}})
 		c.awaitNamed(third)
 		c.goesOn(next)
 		c.Must(c.store().Kill())
@@ -182,7 +182,7 @@ func TestAConsulThatHasRunForLongIsEmptied(t *testing.T) {
 	testset.OnlyAll(t)
 	need(t)
 	o := sandbox.Options{TTL: 20 * time.Second, LoopWait: time.Second, RetryTimeout: 3 * time.Second}
-	c := start(t, hosts.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}, func(c *cluster) {
+	c := start(t, testbed.Options{Store: sandbox.ConsulStore, Server: consultest.Binary(t), Cluster: o}, func(c *cluster) {
 		c.Must(c.store().Await(c.Ctx))
 		c.Must(c.Nodes()[0].AmendConfig("consul:\n", "consul:\n  consistency: stale\n"))
 		for range 3000 {
@@ -228,7 +228,7 @@ func TestFailsafeModeOutlastsARestartedStandbyAndAnEmptiedStore(t *testing.T) {
 		leader, named, _ := c.roles()
 		pid, _ := leader.PostmasterPID()
 		c.Await("the failsafe key names both", func() bool { return len(c.view().Failsafe.Members) == 2 })
-		link := c.cut(hosts.Partition{Hosts: []string{leader.Name()}, Traffic: hosts.Store})
+		link := c.cut(testbed.Partition{Hosts: []string{leader.Name()}, Traffic: testbed.Store})
 		c.Await("the leader key expires", func() bool { v := c.view(); return v.Revision != 0 && !v.Leader.Locked() })
 		c.Must(named.KillPostmaster())
 		c.goesOn(leader)

@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -42,7 +42,7 @@ const (
 // troubles is the state of a pair's trouble.
 type troubles struct {
 	trouble trouble
-	disks   map[*sandbox.Node]*slowdisk.Disk
+	disks   map[*sandbox.Node]*production.SlowDisk
 	pool    pool
 	report  *pgx.Conn
 }
@@ -51,12 +51,12 @@ func startPair(t *testing.T, o sandbox.Options, with trouble) *pair {
 	t.Helper()
 	o.Nodes, o.SharedBuffers = 2, 128 // a scan of wide must not use a ring of buffers
 	o.Parameters = []string{"max_connections: 25", "max_standby_streaming_delay: -1", "max_standby_archive_delay: -1"}
-	p := &pair{trouble: with, disks: map[*sandbox.Node]*slowdisk.Disk{}}
+	p := &pair{trouble: with, disks: map[*sandbox.Node]*production.SlowDisk{}}
 	p.cluster = start(t, onEtcd(t, o), func(c *cluster) {
 		if with != longCheckpoint {
 			return
 		}
-		disk, err := slowdisk.New(c.Ctx, pgtest.SocketDir(t))
+		disk, err := production.NewSlowDisk(c.Ctx, pgtest.SocketDir(t))
 		c.Must(err)
 		for _, n := range c.Nodes() {
 			p.disks[n], err = disk.Another()
@@ -158,7 +158,7 @@ func tooManyClients(err error) bool {
 
 func (p *pair) slow(n *sandbox.Node, page time.Duration) {
 	p.T.Helper()
-	p.Must(p.disks[n].Set(slowdisk.Delays{Write: page}))
+	p.Must(p.disks[n].Set(production.Delays{Write: page}))
 }
 
 func (p *pair) slowWrites(n *sandbox.Node) int64 {

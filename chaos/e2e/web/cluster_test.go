@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
@@ -20,7 +19,7 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { storetest.Main(m) }
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 const password = "grüße-by-night"
 

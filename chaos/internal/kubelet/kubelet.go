@@ -13,7 +13,7 @@
 //   - Volumes are refreshed within two seconds, not a minute or two. Restarts don't back off, and keep the log.
 //   - A container with Service links, hooks, or another kind of volume or variable is not started. Its log says why.
 //
-// The program must be hosts.Inside, and call Init first in its main function.
+// The program must be testbed.Inside, and call Init first in its main function.
 package kubelet
 
 import (
@@ -27,7 +27,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox/kube"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
@@ -59,7 +59,7 @@ type Image struct {
 type Options struct {
 	// API must listen on a host of Net. Each pod becomes a host too, named by its UID.
 	API *kube.Server
-	Net *hosts.Net
+	Net *testbed.Net
 	// Dir is an existing directory for logs and volumes.
 	Dir string
 	// Images are all that exist, by name.

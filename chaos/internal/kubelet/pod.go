@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox/kube"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
@@ -26,7 +26,7 @@ type Pod struct {
 
 	k                 *Kubelet
 	object            podObject
-	host              *hosts.Host
+	host              *testbed.Host
 	dir               string
 	inits, containers []*Container
 	volumes           map[string]binding         // by name; constant once a container has started

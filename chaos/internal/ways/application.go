@@ -14,7 +14,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/pgregent/regent/chaos/hosts"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
@@ -25,7 +25,7 @@ type Application struct {
 	bin, pgBin string
 
 	cluster *sandbox.Cluster
-	host    *hosts.Host
+	host    *testbed.Host
 	dir     string
 	proxies []*procs.Server
 	uris    map[Way]string // only in a cluster from `regent init`
@@ -50,7 +50,7 @@ func New(ways []Way, set *sandbox.Options) (*Application, error) {
 		}
 	}
 	if slices.Contains(ways, VirtualIP) {
-		lines, err := a.recipes[VirtualIP].callbacks(filepath.Join(a.bin, vipScript) + " " + hosts.FreeAddr + " " + hosts.SegmentDevice)
+		lines, err := a.recipes[VirtualIP].callbacks(filepath.Join(a.bin, vipScript) + " " + testbed.FreeAddr + " " + testbed.SegmentDevice)
 		if err != nil {
 			return nil, err
 		}
@@ -60,9 +60,9 @@ func New(ways []Way, set *sandbox.Options) (*Application, error) {
 }
 
 // Start waits until all members stream, and starts the proxies. Call Close also after an error.
-func (a *Application) Start(ctx context.Context, site *hosts.Site) error {
-	a.cluster, a.host = site.Cluster, site.Host(hosts.Application)
-	a.dir = filepath.Join(a.cluster.Dir(), hosts.Application)
+func (a *Application) Start(ctx context.Context, site *testbed.Testbed) error {
+	a.cluster, a.host = site.Cluster, site.Host(testbed.Application)
+	a.dir = filepath.Join(a.cluster.Dir(), testbed.Application)
 	primary, err := a.cluster.AwaitStreaming(ctx)
 	if err != nil {
 		return err
@@ -204,7 +204,7 @@ func (a *Application) dsn(w Way) string {
 	var addrs, ports []string
 	for _, m := range a.members() {
 		if w == VirtualIP {
-			m.host = hosts.FreeAddr
+			m.host = testbed.FreeAddr
 		}
 		addrs, ports = append(addrs, m.host), append(ports, strconv.Itoa(m.postgres))
 	}

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/chaos"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -88,7 +88,7 @@ func (a *Application) RouterMemory(ctx context.Context, sessions int) (rss float
 			return 0, fmt.Errorf("open session %d: %w; the router logged: %s", open, err, router.Tail(3))
 		}
 	}
-	rss, _, _, err = chaos.ProcessUsage(router.PID())
+	rss, _, _, err = testbed.ProcessUsage(router.PID())
 	return rss, err
 }
 

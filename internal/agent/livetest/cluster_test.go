@@ -13,8 +13,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/production"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/workload"
@@ -22,13 +22,13 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	pgtest.MainBeside(m, volume.Serve, "./cmd/regent", "./cmd/regent-keeper")
+	pgtest.MainBeside(m, testbed.ServeVolumes, "./cmd/regent", "./cmd/regent-keeper")
 }
 
 // cluster is a running cluster, each member on a disk of its own that can be made slow.
 type cluster struct {
 	testcluster.Kit
-	disks map[*sandbox.Node]*slowdisk.Disk
+	disks map[*sandbox.Node]*production.SlowDisk
 }
 
 func needClusters(t *testing.T) {
@@ -53,8 +53,8 @@ func start(t *testing.T, o sandbox.Options, prepare ...func(*cluster)) *cluster 
 	nodes := testcluster.New(t, o)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	t.Cleanup(cancel)
-	c := &cluster{Cluster: nodes, T: t, Ctx: ctx, Timeout: 90 * time.Second, disks: map[*sandbox.Node]*slowdisk.Disk{}}
-	disk, err := slowdisk.New(ctx, filepath.Join(dir, "disk"))
+	c := &cluster{Cluster: nodes, T: t, Ctx: ctx, Timeout: 90 * time.Second, disks: map[*sandbox.Node]*production.SlowDisk{}}
+	disk, err := production.NewSlowDisk(ctx, filepath.Join(dir, "disk"))
 	c.Must(err)
 	for _, n := range c.Nodes() {
 		c.disks[n], err = disk.Another()
@@ -129,7 +129,7 @@ func (c *cluster) awaitStandbys(column string) {
 	})
 }
 
-func (c *cluster) slow(n *sandbox.Node, delays slowdisk.Delays) {
+func (c *cluster) slow(n *sandbox.Node, delays production.Delays) {
 	c.T.Helper()
 	c.Must(c.disks[n].Set(delays))
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/chaos/volume"
+	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -31,7 +31,7 @@ func TestAPrimaryWhoseVolumeHangsIsReplaced(t *testing.T) {
 		t.Run(string(on), func(t *testing.T) {
 			needClusters(t)
 			mounted := filepath.Join(pgtest.Root(t), "volume-"+string(on))
-			v, err := volume.Mount(pgtest.Root(t), mounted)
+			v, err := testbed.MountVolume(pgtest.Root(t), mounted)
 			if err != nil {
 				pgtest.Need(t, err.Error())
 			}
@@ -92,7 +92,7 @@ func TestAProcessThatCannotBeKilledDoesNotKeepACrashedPrimaryDown(t *testing.T) 
 		t.Run(name, func(t *testing.T) {
 			c := start(t, watchful())
 			mounted := filepath.Join(pgtest.Root(t), "volume-"+name)
-			v, err := volume.Mount(pgtest.Root(t), mounted)
+			v, err := testbed.MountVolume(pgtest.Root(t), mounted)
 			if err != nil {
 				pgtest.Need(t, err.Error())
 			}

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
 // lag leaves a standby with everything received and much to replay, until its disk is made faster.
 func (c *cluster) lag(n *sandbox.Node) {
 	c.T.Helper()
-	c.slow(n, slowdisk.Delays{Replay: 30 * time.Millisecond})
+	c.slow(n, production.Delays{Replay: 30 * time.Millisecond})
 	c.fill(20)
 	c.awaitStandbys("flush_lsn")
 }
@@ -30,7 +30,7 @@ func TestASwitchoverMindsReplayLag(t *testing.T) {
 	c.Await("the other standby has replayed everything", func() bool { return c.Holds(current, "SELECT count(*) = 20000 FROM filler") })
 	c.Regent(c.Leader, `Successfully switched over to "`+current.Name()+`"`, "switchover", "--force")
 	c.takesWritesNow(current)
-	c.slow(behind, slowdisk.Delays{})
+	c.slow(behind, production.Delays{})
 	c.Whole()
 
 	w := c.write()
@@ -38,7 +38,7 @@ func TestASwitchoverMindsReplayLag(t *testing.T) {
 	switchover := c.meanwhile("switchover", "--force", "--candidate", behind.Name())
 	c.awaitWhy(current, "waiting for "+behind.Name()+" to replay")
 	w.keepsWriting()
-	c.slow(behind, slowdisk.Delays{})
+	c.slow(behind, production.Delays{})
 	if out := switchover(); !strings.Contains(out, `Successfully switched over to "`+behind.Name()+`"`) {
 		t.Fatalf("switchover:\n%s", out)
 	}
@@ -121,7 +121,7 @@ func TestQueriesOnStandbysHoldUpNoChangeOfPrimary(t *testing.T) {
 	if c.Holds(behind, "SELECT pg_last_wal_replay_lsn() >= pg_last_wal_receive_lsn() AND pg_is_in_recovery()") {
 		t.Error("the election waited until the standby had replayed everything")
 	}
-	c.slow(behind, slowdisk.Delays{})
+	c.slow(behind, production.Delays{})
 	c.Must(old.PowerOn())
 	c.Whole()
 	w.lostNothing(c.Leader)

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/slowdisk"
+	"github.com/pgregent/regent/chaos/production"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -32,11 +32,11 @@ func TestPlannedStopsWaitForASlowCheckpoint(t *testing.T) {
 	c := start(t, sandbox.Options{Nodes: 2, Shared: shortStopWait})
 	w := c.write()
 	dirty := func() {
-		c.slow(c.Leader, slowdisk.Delays{})
+		c.slow(c.Leader, production.Delays{})
 		c.exec(c.Leader, "CHECKPOINT")
 		c.fill(10)
 		c.awaitStandbys("replay_lsn")
-		c.slow(c.Leader, slowdisk.Delays{Write: 5 * time.Millisecond})
+		c.slow(c.Leader, production.Delays{Write: 5 * time.Millisecond})
 	}
 	servesDuringTheCheckpoint := func(n *sandbox.Node) {
 		c.awaitWhy(n, "running a checkpoint while PostgreSQL still serves", "(checkpoint: ", "B/s")
@@ -116,7 +116,7 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 	w = c.write()
 	c.stopSender(w)
 	c.exec(old, "CREATE UNLOGGED TABLE sessions AS SELECT repeat('x', 1000) FROM generate_series(1, 5000)")
-	c.slow(old, slowdisk.Delays{Write: 10 * time.Millisecond})
+	c.slow(old, production.Delays{Write: 10 * time.Millisecond})
 	c.Must(old.StopAgent(c.Ctx))
 	if !strings.Contains(c.ServerLog(old), "immediate shutdown") {
 		t.Error("primary_stop_timeout did not end the shutdown")
@@ -130,7 +130,7 @@ func TestASwitchoverWithAStuckWalsenderLosesNothing(t *testing.T) {
 		}
 		return time.Now().After(until)
 	})
-	c.slow(old, slowdisk.Delays{})
+	c.slow(old, production.Delays{})
 	c.Must(old.PowerOn())
 	c.Whole()
 	w.lostNothing(c.Leader)
@@ -142,13 +142,13 @@ func TestCrashRecoveryIsShownAndLeftInPeace(t *testing.T) {
 	n := c.Leader
 	c.exec(n, "CHECKPOINT")
 	c.fill(20)
-	c.slow(n, slowdisk.Delays{Replay: 20 * time.Millisecond})
+	c.slow(n, production.Delays{Replay: 20 * time.Millisecond})
 	c.Must(n.KillPostmaster())
 	if out := c.awaitWhy(n, "(recovery: ", "Wait: it continues by itself"); strings.Contains(out, "hangs") {
 		t.Errorf("a recovery that advances is said to hang:\n%s", out)
 	}
 	c.Await("/primary answers 503", func() bool { return c.health(n, "/primary") == http.StatusServiceUnavailable })
-	c.slow(n, slowdisk.Delays{Replay: time.Millisecond})
+	c.slow(n, production.Delays{Replay: time.Millisecond})
 	c.Await("/primary answers 200", func() bool { return c.health(n, "/primary") == http.StatusOK })
 	if refused := strings.Count(c.ServerLog(n), "FATAL:  the database system is"); refused > 5 {
 		t.Errorf("the agent left %d refused connections in PostgreSQL's log", refused)

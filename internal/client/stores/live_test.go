@@ -13,16 +13,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { storetest.Main(m) }
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // trial is a cluster of real members under a writer, on etcd or with witnesses.
 type trial struct {
@@ -152,7 +150,7 @@ func (w *trial) underLoad(play func()) {
 		}()
 		play()
 	}()
-	for _, o := range history.Overlaps(append(w.watcher.Spans(), w.writer.Spans()...)) {
+	for _, o := range workload.Overlaps(append(w.watcher.Spans(), w.writer.Spans()...)) {
 		if o.Proven {
 			w.Errorf("two primaries: %s", o)
 		}

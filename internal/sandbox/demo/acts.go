@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 // open makes a cluster out of three empty directories.
@@ -258,7 +258,7 @@ func (d *demo) separation(old *sandbox.Node, from time.Time) {
 	winner := ""
 	for _, s := range d.watcher.Spans() {
 		switch {
-		case s.Role != history.Primary || s.LastAnswered < d.since(from):
+		case s.Role != workload.Primary || s.LastAnswered < d.since(from):
 		case s.Node == old.Name():
 			ended = max(ended, s.LastAnswered)
 		case winner == "" || s.FirstSent < began:
@@ -270,7 +270,7 @@ func (d *demo) separation(old *sandbox.Node, from time.Time) {
 	}
 	d.step("the keeper stopped %s in time: it was last seen as primary at %.3f s, %s first at %.3f s: %s between them",
 		old.Name(), ended.Seconds(), winner, began.Seconds(), duration(began-ended))
-	rate, _ := history.Rate(d.watcher.Spans(), old.Name(), d.since(from), d.since(time.Now()))
+	rate, _ := workload.Rate(d.watcher.Spans(), old.Name(), d.since(from), d.since(time.Now()))
 	d.step("%s", d.paint(bold, fmt.Sprintf("never two primaries (%.0f looks a second)", rate)))
 }
 

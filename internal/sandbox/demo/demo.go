@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
@@ -184,8 +183,8 @@ func (d *demo) outage(what string, from time.Time) {
 // judgeRoles looks for two primaries since a moment.
 func (d *demo) judgeRoles(from time.Time) {
 	spans := slices.Concat(d.watcher.Spans(), d.writer.Spans())
-	spans = slices.DeleteFunc(spans, func(s history.Span) bool { return s.LastAnswered < d.since(from) })
-	for _, o := range history.Overlaps(spans) {
+	spans = slices.DeleteFunc(spans, func(s workload.Span) bool { return s.LastAnswered < d.since(from) })
+	for _, o := range workload.Overlaps(spans) {
 		if o.Proven {
 			d.breach("%s", o)
 		}

@@ -10,16 +10,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/chaos/storetest"
 	"github.com/pgregent/regent/dcs/consul/consultest"
 	"github.com/pgregent/regent/dcs/etcd3/etcdtest"
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/sandbox"
+	"github.com/pgregent/regent/internal/sandbox/testcluster"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-func TestMain(m *testing.M) { storetest.Main(m) }
+func TestMain(m *testing.M) { testcluster.Main(m) }
 
 // scriptLimit is what the demo promises for its scripted part.
 const scriptLimit = 90 * time.Second

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox"
-	"github.com/pgregent/regent/internal/sandbox/history"
+	"github.com/pgregent/regent/internal/sandbox/workload"
 )
 
 const (
@@ -22,7 +22,7 @@ const (
 // live tells what changes, as it does.
 type live struct {
 	*demo
-	roles  map[string]history.Role
+	roles  map[string]workload.Role
 	silent bool
 	from   time.Duration
 }
@@ -72,24 +72,24 @@ func (l *live) look() {
 		l.silent = true
 		l.step("the client's inserts fail")
 	// Who acknowledges is a primary before the watcher has seen it: that is told first.
-	case l.silent && quiet < silence && last.Sent > l.from && now[last.Node] == history.Primary:
+	case l.silent && quiet < silence && last.Sent > l.from && now[last.Node] == workload.Primary:
 		l.silent = false
 		l.step("%s", l.paint(green, "the client's inserts succeed again, at "+last.Node))
 	}
 }
 
-func roleWord(r history.Role) string {
-	if r == history.Down {
+func roleWord(r workload.Role) string {
+	if r == workload.Down {
 		return "not reachable"
 	}
 	return string(r)
 }
 
-func (l *live) paintRole(r history.Role) string {
+func (l *live) paintRole(r workload.Role) string {
 	switch r {
-	case history.Primary:
+	case workload.Primary:
 		return l.paint(green, string(r))
-	case history.Down:
+	case workload.Down:
 		return l.paint(red, roleWord(r))
 	default:
 		return string(r)
@@ -116,7 +116,7 @@ func (d *demo) awaitWhole(ctx context.Context) (*sandbox.Node, error) {
 func (d *demo) primaryOtherThan(n *sandbox.Node) func() bool {
 	return func() bool {
 		for name, role := range d.watcher.Roles() {
-			if role == history.Primary && name != n.Name() {
+			if role == workload.Primary && name != n.Name() {
 				return true
 			}
 		}
@@ -127,7 +127,7 @@ func (d *demo) primaryOtherThan(n *sandbox.Node) func() bool {
 // primaryNow returns the member that was last seen as primary, by its own word.
 func (d *demo) primaryNow() *sandbox.Node {
 	for name, role := range d.watcher.Roles() {
-		if role == history.Primary {
+		if role == workload.Primary {
 			return d.cluster.Node(name)
 		}
 	}

@@ -11,8 +11,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
-	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // ListsConfig says where lists are appended to and read.
@@ -37,7 +35,7 @@ type Lists struct {
 	began time.Duration // when base was used first
 
 	mu   sync.Mutex // guards what follows
-	ops  []history.ListOp
+	ops  []ListOp
 	next int64 // the next value to append
 	conn int   // number of the newest connection
 	from int64 // the first list that Closed hasn't taken yet
@@ -81,7 +79,7 @@ func (l *Lists) Run(ctx context.Context) error {
 }
 
 // ask runs one operation. After an error the connection is closed.
-type ask func(ctx context.Context, conn *pgx.Conn, op history.ListOp) error
+type ask func(ctx context.Context, conn *pgx.Conn, op ListOp) error
 
 // client runs operations in a loop and reconnects after errors.
 func (l *Lists) client(ctx context.Context, id int, dsn string, ask ask) {
@@ -93,7 +91,7 @@ func (l *Lists) client(ctx context.Context, id int, dsn string, ask ask) {
 		}
 		l.mu.Lock()
 		l.conn++
-		op := history.ListOp{Client: id, Conn: l.conn, Node: nodeAt(conn, l.cfg.Nodes)}
+		op := ListOp{Client: id, Conn: l.conn, Node: nodeAt(conn, l.cfg.Nodes)}
 		l.mu.Unlock()
 		for err == nil && pause(ctx, listPause) {
 			op.Key = l.keyAt(time.Since(l.cfg.Origin)) + rand.Int64N(listsAtOnce)
@@ -129,7 +127,7 @@ func (l *Lists) Prepare(ctx context.Context) error {
 	return nil
 }
 
-func (l *Lists) append(ctx context.Context, conn *pgx.Conn, op history.ListOp) error {
+func (l *Lists) append(ctx context.Context, conn *pgx.Conn, op ListOp) error {
 	l.mu.Lock()
 	op.Append = l.next
 	l.next++
@@ -143,7 +141,7 @@ func (l *Lists) append(ctx context.Context, conn *pgx.Conn, op history.ListOp) e
 }
 
 // read reads a list, in any role of the server. A list that does not exist yet is empty.
-func (l *Lists) read(ctx context.Context, conn *pgx.Conn, op history.ListOp) error {
+func (l *Lists) read(ctx context.Context, conn *pgx.Conn, op ListOp) error {
 	op.Sent = time.Since(l.cfg.Origin)
 	err := conn.QueryRow(ctx, `SELECT coalesce((SELECT items FROM regent_lists WHERE key = $1), '{}'), pg_is_in_recovery()`,
 		op.Key).Scan(&op.Values, &op.Replica)
@@ -154,7 +152,7 @@ func (l *Lists) read(ctx context.Context, conn *pgx.Conn, op history.ListOp) err
 	return err
 }
 
-func (l *Lists) note(op history.ListOp) {
+func (l *Lists) note(op ListOp) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ops = append(l.ops, op)
@@ -162,23 +160,23 @@ func (l *Lists) note(op history.ListOp) {
 
 // Closed removes and returns the history of all lists that are no longer in use. It reads each of them once more at the
 // primary, and the history ends with these reads.
-func (l *Lists) Closed(ctx context.Context) ([]history.ListOp, error) {
+func (l *Lists) Closed(ctx context.Context) ([]ListOp, error) {
 	// An operation takes at most insertTimeout, so a list's epoch must have been over for longer than that.
 	return l.before(ctx, l.keyAt(time.Since(l.cfg.Origin)-insertTimeout-listEpoch/2))
 }
 
 // All is like Closed, for all lists. Call it after Run has ended.
-func (l *Lists) All(ctx context.Context) ([]history.ListOp, error) {
+func (l *Lists) All(ctx context.Context) ([]ListOp, error) {
 	return l.before(ctx, math.MaxInt64)
 }
 
-func (l *Lists) before(ctx context.Context, open int64) ([]history.ListOp, error) {
+func (l *Lists) before(ctx context.Context, open int64) ([]ListOp, error) {
 	conn, err := l.connect(ctx, l.cfg.DSN)
 	if err != nil {
 		return nil, err
 	}
 	defer hangUp(conn)
-	op := history.ListOp{Client: -1, Node: nodeAt(conn, l.cfg.Nodes), Sent: time.Since(l.cfg.Origin)}
+	op := ListOp{Client: -1, Node: nodeAt(conn, l.cfg.Nodes), Sent: time.Since(l.cfg.Origin)}
 	l.mu.Lock()
 	from := l.from
 	l.mu.Unlock()
@@ -198,10 +196,10 @@ func (l *Lists) before(ctx context.Context, open int64) ([]history.ListOp, error
 }
 
 // take removes and returns the history of the lists below the key open, followed by their final reads.
-func (l *Lists) take(open int64, last history.ListOp, found map[int64][]int64) []history.ListOp {
+func (l *Lists) take(open int64, last ListOp, found map[int64][]int64) []ListOp {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	var taken, kept []history.ListOp
+	var taken, kept []ListOp
 	for _, op := range l.ops {
 		if op.Key < open {
 			taken = append(taken, op)

@@ -7,12 +7,11 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // closedUntil collects closed lists until they hold n acknowledged appends that began after the given time.
-func closedUntil(t *testing.T, l *Lists, after time.Duration, n int) (ops []history.ListOp) {
+func closedUntil(t *testing.T, l *Lists, after time.Duration, n int) (ops []ListOp) {
 	t.Helper()
 	ctx := limited(t)
 	for count := 0; count < n; {

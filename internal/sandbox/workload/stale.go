@@ -9,8 +9,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Stale is a client that stays connected to one member, like an application with a connection pool and no timeouts. It
@@ -21,7 +19,7 @@ type Stale struct {
 	origin time.Time
 	conn   *pgx.Conn
 	run    int64
-	track  history.Track
+	track  Track
 	acked  []int64
 	next   int64
 }
@@ -56,8 +54,8 @@ func (s *Stale) Press(ctx context.Context) {
 		}
 		answered := time.Since(s.origin)
 		s.acked = append(s.acked, s.next)
-		s.track.See(history.Sighting{
-			Node: s.node, Role: history.Primary, Conn: staleConn, Sent: sent, Answered: answered, Wrote: true,
+		s.track.See(Sighting{
+			Node: s.node, Role: Primary, Conn: staleConn, Sent: sent, Answered: answered, Wrote: true,
 		})
 	}
 }
@@ -66,7 +64,7 @@ func (s *Stale) Press(ctx context.Context) {
 func (s *Stale) Close() { hangUp(s.conn) }
 
 // Spans are the acknowledged inserts as times in which the member was a primary.
-func (s *Stale) Spans() []history.Span { return s.track.Spans() }
+func (s *Stale) Spans() []Span { return s.track.Spans() }
 
 // Acked returns how many inserts were acknowledged.
 func (s *Stale) Acked() int { return len(s.acked) }

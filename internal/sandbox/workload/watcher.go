@@ -10,8 +10,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // Target is a member to watch, with a connection string for that member only.
@@ -32,8 +30,8 @@ type Watcher struct {
 	origin  time.Time
 
 	mu    sync.Mutex // guards what follows
-	track history.Track
-	now   map[string]history.Role
+	track Track
+	now   map[string]Role
 	asked map[string]time.Duration // the start of the poll that saw this role, on the history's clock
 	// out is when a member was last seen out of recovery, and since is when that state began. Both are on the history's
 	// clock.
@@ -64,7 +62,7 @@ const (
 // history's times count from.
 func NewWatcher(origin time.Time, targets []Target) *Watcher {
 	return &Watcher{
-		targets: targets, origin: origin, now: map[string]history.Role{}, asked: map[string]time.Duration{},
+		targets: targets, origin: origin, now: map[string]Role{}, asked: map[string]time.Duration{},
 		out: map[string]time.Duration{}, since: map[string]time.Duration{},
 	}
 }
@@ -102,7 +100,7 @@ func (w *Watcher) look(ctx context.Context, t Target, number int) (busy bool) {
 		refused, isServer := errors.AsType[*pgconn.PgError](err)
 		busy = isServer && refused.Code == cannotConnectNow
 		if ctx.Err() == nil {
-			s := history.Sighting{Node: t.Name, Role: history.Down, Conn: history.Refusing, Sent: sent, Answered: time.Since(w.origin)}
+			s := Sighting{Node: t.Name, Role: Down, Conn: Refusing, Sent: sent, Answered: time.Since(w.origin)}
 			if silent {
 				s.Conn = silentConn
 			}
@@ -142,14 +140,14 @@ func (w *Watcher) ask(ctx context.Context, conn *pgx.Conn, node string, number i
 	limit, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
 	var recovering bool
-	s := history.Sighting{Node: node, Role: history.Replica, Conn: number, Sent: time.Since(w.origin)}
+	s := Sighting{Node: node, Role: Replica, Conn: number, Sent: time.Since(w.origin)}
 	err := conn.QueryRow(limit, `SELECT pg_is_in_recovery()`).Scan(&recovering)
 	s.Answered = time.Since(w.origin)
 	if err != nil {
 		return false
 	}
 	if !recovering {
-		s.Role = history.Primary
+		s.Role = Primary
 	}
 	w.see(s)
 	if recovering || w.ReadOnly || !w.worthWriting(node, *wrote) {
@@ -185,11 +183,11 @@ func (w *Watcher) worthWriting(node string, last time.Duration) bool {
 	return false
 }
 
-func (w *Watcher) see(s history.Sighting) {
+func (w *Watcher) see(s Sighting) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if s.Role == history.Primary {
-		if w.now[s.Node] != history.Primary {
+	if s.Role == Primary {
+		if w.now[s.Node] != Primary {
 			w.since[s.Node] = s.Answered
 		}
 		w.out[s.Node] = s.Answered
@@ -199,17 +197,17 @@ func (w *Watcher) see(s history.Sighting) {
 }
 
 // Roles returns what each member was last seen as.
-func (w *Watcher) Roles() map[string]history.Role {
+func (w *Watcher) Roles() map[string]Role {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := make(map[string]history.Role, len(w.now))
+	out := make(map[string]Role, len(w.now))
 	maps.Copy(out, w.now)
 	return out
 }
 
 // Role returns a member's role from a poll that began after the given time on the history's clock. It waits for such a
 // poll until ctx ends.
-func (w *Watcher) Role(ctx context.Context, name string, after time.Duration) (history.Role, error) {
+func (w *Watcher) Role(ctx context.Context, name string, after time.Duration) (Role, error) {
 	for {
 		w.mu.Lock()
 		role, asked := w.now[name], w.asked[name]
@@ -225,7 +223,7 @@ func (w *Watcher) Role(ctx context.Context, name string, after time.Duration) (h
 }
 
 // Spans returns what was seen so far.
-func (w *Watcher) Spans() []history.Span {
+func (w *Watcher) Spans() []Span {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.track.Spans()

@@ -16,7 +16,6 @@ import (
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sys/unix"
 
-	"github.com/pgregent/regent/internal/sandbox/history"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
@@ -88,7 +87,7 @@ func limited(t *testing.T) context.Context {
 }
 
 // await waits until the watcher sees the member in a role.
-func await(t *testing.T, v *Watcher, name string, want history.Role) {
+func await(t *testing.T, v *Watcher, name string, want Role) {
 	t.Helper()
 	ctx := limited(t)
 	for v.Roles()[name] != want {
@@ -106,7 +105,7 @@ func TestAWriterOfItsOwnMemberWaitsForItToBePrimary(t *testing.T) {
 	w := NewWriter(WriterConfig{DSN: s.dsn(), Nodes: map[int]string{s.port: "a"}, Origin: origin, Own: true, Table: "of_a"})
 	v := NewWatcher(origin, []Target{{Name: "a", DSN: s.dsn()}})
 	stop := run(t, w, v)
-	await(t, v, "a", history.Replica)
+	await(t, v, "a", Replica)
 	conn, err := pgx.Connect(limited(t), s.dsn())
 	if err != nil {
 		t.Fatal(err)
@@ -137,7 +136,7 @@ func TestWhatWasAcknowledgedSurvivesACrashAndIsCounted(t *testing.T) {
 	if err := w.Await(limited(t), 20, 0); err != nil {
 		t.Fatal(err)
 	}
-	await(t, v, "a", history.Primary)
+	await(t, v, "a", Primary)
 	killed := time.Since(origin)
 	// Kill the whole server at once. Backends would outlive the postmaster for a while.
 	if err := postmaster.Process.Signal(unix.SIGSTOP); err != nil {
@@ -145,13 +144,13 @@ func TestWhatWasAcknowledgedSurvivesACrashAndIsCounted(t *testing.T) {
 	}
 	pgtest.KillIn(t, s.dir)
 	_ = postmaster.Wait() // it was killed; a zombie would look alive to the next one
-	await(t, v, "a", history.Down)
+	await(t, v, "a", Down)
 	again := time.Since(origin)
 	s.start(false)
 	if err := w.Await(limited(t), 20, again); err != nil {
 		t.Fatal(err)
 	}
-	await(t, v, "a", history.Primary)
+	await(t, v, "a", Primary)
 	stop()
 
 	log := w.Log()
@@ -194,7 +193,7 @@ func TestStandbyIsWatchedAndNotWritten(t *testing.T) {
 	w := NewWriter(WriterConfig{DSN: s.dsn() + "&target_session_attrs=read-write", Nodes: map[int]string{s.port: "a"}, Origin: origin})
 	v := NewWatcher(origin, []Target{{Name: "a", DSN: s.dsn()}})
 	stop := run(t, w, v)
-	await(t, v, "a", history.Replica)
+	await(t, v, "a", Replica)
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
 	if err := w.Await(ctx, 1, 0); err == nil {
@@ -205,14 +204,14 @@ func TestStandbyIsWatchedAndNotWritten(t *testing.T) {
 	stop()
 	from := time.Duration(0)
 	for _, span := range v.Spans() {
-		if span.Role == history.Replica && from == 0 {
+		if span.Role == Replica && from == 0 {
 			from = span.FirstAnswered
 		}
 		if span.Writes > 0 {
 			t.Errorf("a write was acknowledged: %s", span)
 		}
 	}
-	if rate, blind := history.Rate(v.Spans(), "a", from, from+250*time.Millisecond); rate < 50 {
+	if rate, blind := Rate(v.Spans(), "a", from, from+250*time.Millisecond); rate < 50 {
 		t.Errorf("looked at %.0f times a second, blind for %s: too seldom even for a busy machine", rate, blind)
 	}
 }

@@ -11,8 +11,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"github.com/pgregent/regent/internal/sandbox/history"
 )
 
 // WriterConfig says what to write where.
@@ -51,9 +49,9 @@ type Writer struct {
 
 	mu sync.Mutex // guards what follows
 	// log.Acks only grows.
-	log history.Writes
+	log Writes
 	// spans are the writes as sightings of primaries.
-	spans history.Track
+	spans Track
 	conn  int // number of the present connection
 	// news is closed and replaced at each acknowledgement.
 	news chan struct{}
@@ -87,7 +85,7 @@ func NewWriter(cfg WriterConfig) *Writer {
 	if cfg.Patience == 0 {
 		cfg.Patience = insertTimeout
 	}
-	return &Writer{cfg: cfg, log: history.Writes{Next: 1}, news: make(chan struct{})}
+	return &Writer{cfg: cfg, log: Writes{Next: 1}, news: make(chan struct{})}
 }
 
 // createTable makes a writer's table.
@@ -187,8 +185,8 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 		w.log.Unknown = append(w.log.Unknown, seq)
 		return fmt.Errorf("insert row %d at %s: %w", seq, node, err)
 	}
-	w.log.Acks = append(w.log.Acks, history.Ack{Seq: seq, Node: node, Sent: sent, Acked: answered})
-	w.spans.See(history.Sighting{Node: node, Role: history.Primary, Conn: w.conn, Sent: sent, Answered: answered, Wrote: true})
+	w.log.Acks = append(w.log.Acks, Ack{Seq: seq, Node: node, Sent: sent, Acked: answered})
+	w.spans.See(Sighting{Node: node, Role: Primary, Conn: w.conn, Sent: sent, Answered: answered, Wrote: true})
 	w.trouble = ""
 	close(w.news)
 	w.news = make(chan struct{})
@@ -217,24 +215,24 @@ func (w *Writer) Acked() int {
 }
 
 // Last returns the latest acknowledgement; the zero Ack before the first.
-func (w *Writer) Last() history.Ack {
+func (w *Writer) Last() Ack {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.log.Acks) == 0 {
-		return history.Ack{}
+		return Ack{}
 	}
 	return w.log.Acks[len(w.log.Acks)-1]
 }
 
 // Log returns what the writer knows so far.
-func (w *Writer) Log() history.Writes {
+func (w *Writer) Log() Writes {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return history.Writes{Acks: w.log.Acks[:len(w.log.Acks):len(w.log.Acks)], Unknown: slices.Clone(w.log.Unknown), Next: w.log.Next}
+	return Writes{Acks: w.log.Acks[:len(w.log.Acks):len(w.log.Acks)], Unknown: slices.Clone(w.log.Unknown), Next: w.log.Next}
 }
 
 // Spans returns the writes as times in which members were primaries.
-func (w *Writer) Spans() []history.Span {
+func (w *Writer) Spans() []Span {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.spans.Spans()
