@@ -43,10 +43,9 @@ type event struct {
 	long bool
 }
 
-// The events that goals refer to.
+// The events that tables refer to.
 const (
 	switchover, stop       = "switchover", "stop"
-	silentHost             = "ways-host"
 	rate, memory           = "ways-rate", "ways-memory"
 	cost, sessions, rewind = "cost", "sessions", "rewind"
 )
@@ -114,7 +113,7 @@ func changes() []event {
 		{name: "ways-switchover", title: "Switchover", steps: asAfterInit + Switchover + writes},
 		{name: "ways-stop", title: "The primary's agent is stopped", steps: asAfterInit + StopAgent},
 		{name: "ways-killed", title: "All processes of the primary are killed", steps: asAfterInit + killed},
-		{name: silentHost, title: "The primary's host dies silently", steps: asAfterInit + hostDies},
+		{name: "ways-host", title: "The primary's host dies silently", steps: asAfterInit + hostDies},
 	}
 }
 

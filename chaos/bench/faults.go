@@ -119,7 +119,7 @@ func productionFaults(long time.Duration) []fault {
 		{name: "stop-checkpoint", goal: faster, dirty: true, steps: StopAgent},
 		{name: "restart", goal: "2.5 s, a clean shutdown", dirty: true, steps: "restart postgres of primary within 120s"},
 		{name: "blocked-replay", goal: "1 s", onlyRegent: true,
-			steps: inQuorum + "block the replay of replica; " + killed + "; unblock the replay"},
+			steps: inQuorum + "block the replay of replica; " + killed + "; end the disturbance"},
 		// A node's supervisor ends only after the delay in which it would restart the agent, hence the wait.
 		{name: "power-failure", goal: "crash recovery + 5 s", dirty: true,
 			steps: "allow lost rows; kill all nodes; wait 2s; start all agents" + writes},

@@ -1,14 +1,12 @@
 package bench
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/pgregent/regent/chaos/internal/ways"
 	"github.com/pgregent/regent/chaos/live"
@@ -59,7 +57,7 @@ func (c *cluster) start(ctx context.Context, synchronous int) error {
 	if err := c.leader.PowerOn(); err != nil {
 		return err
 	}
-	if err := await(ctx, "a leader", func() error { return checkHealth(ctx, c.leader) }); err != nil {
+	if err := sandbox.Insist(ctx, func() error { return checkHealth(ctx, c.leader) }); err != nil {
 		return err
 	}
 	if err := c.Cluster.PowerOn(); err != nil {
@@ -69,9 +67,9 @@ func (c *cluster) start(ctx context.Context, synchronous int) error {
 }
 
 func (c *cluster) awaitStandbys(ctx context.Context, synchronous int) error {
-	return await(ctx, "the standbys", func() error {
+	return sandbox.Insist(ctx, func() error {
 		if n := len(c.synchronous(ctx)); n != synchronous {
-			return fmt.Errorf("%d are synchronous", n)
+			return fmt.Errorf("%d standbys are synchronous", n)
 		}
 		return stillLeads(ctx, c.Cluster, c.leader)
 	})
@@ -102,18 +100,4 @@ func (c *cluster) switchOver(ctx context.Context) error {
 	}
 	_, err := c.leader.Switchover(ctx, c.leader.Name(), to[0].Name())
 	return err
-}
-
-// await polls until holds succeeds. It returns the last error but one, because ctx may have cut the last call short.
-func await(ctx context.Context, what string, holds func() error) (last error) {
-	for {
-		err := holds()
-		if err == nil {
-			return nil
-		}
-		if sandbox.Pause(ctx, 100*time.Millisecond) != nil {
-			return fmt.Errorf("wait for %s: %w", what, cmp.Or(last, err))
-		}
-		last = err
-	}
 }

@@ -153,7 +153,7 @@ func (c *cluster) timeSwitchover(ctx context.Context, t *measurement) error {
 	clients := c.app.Connect(ctx)
 	defer clients.Close()
 	writes := func(since time.Time) error {
-		return await(ctx, "the application", func() error { return clients.WroteSince(since) })
+		return sandbox.Insist(ctx, func() error { return clients.WroteSince(since) })
 	}
 	if err := writes(time.Now()); err != nil {
 		return err

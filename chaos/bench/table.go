@@ -42,6 +42,17 @@ func (c Cell) outages(w ways.Way) (all []time.Duration) {
 
 func (c Cell) median(w ways.Way) time.Duration { return live.Median(c.outages(w)) }
 
+// value is the median of a figure that is no outage.
+func (c Cell) value(name string) float64 {
+	var all []float64
+	for _, t := range c.Trials {
+		if t.Values != nil {
+			all = append(all, t.Values[name])
+		}
+	}
+	return live.Median(all)
+}
+
 // worst returns the most errors and ended sessions that a client had in one trial.
 func (c Cell) worst(w ways.Way) (errors, ended int) {
 	for _, t := range c.Trials {

@@ -44,27 +44,6 @@ func TestEveryEventIsAScript(t *testing.T) {
 	}
 }
 
-func TestAGoalIsMetOnlyByTheClientsFiguresOfGoodTrials(t *testing.T) {
-	routed := func(ms time.Duration, errors int) Trial {
-		return Trial{Outage: time.Second, Clients: map[ways.Way]ways.Seen{ways.Router: {Outage: ms * time.Millisecond, Errors: errors}}}
-	}
-	overtaken := routed(1100, 1)
-	overtaken.Clients[ways.HAProxy] = ways.Seen{Outage: 700 * time.Millisecond}
-	for want, all := range map[string][]Trial{
-		"| +0.10 s, errors: 1 | met |":        {routed(1000, 1), routed(1100, 1), routed(5000, 1)},
-		"| +0.30 s, errors: 1 | **missed** |": {routed(1300, 1)},
-		"| +0.10 s, errors: 2 | **missed** |": {routed(1100, 1), routed(1100, 2), routed(1100, 1)},
-		"| +0.40 s, errors: 1 | **missed** |": {overtaken},
-		"| **a trial failed** |":              {routed(1100, 1), {Failure: "a client hangs"}},
-		"|  | **not measured** |":             nil,
-	} {
-		r := Results{Cells: []Cell{{Subject: regent, Database: empty, Event: changes()[0].name, Trials: all}}}
-		if got := r.routerGoals()[0].row(); !strings.Contains(got, want) {
-			t.Errorf("no %q in %s", want, got)
-		}
-	}
-}
-
 func TestACellOfALaterRunReplacesOnlyItsOwnAndNeedsTheSameBuild(t *testing.T) {
 	cell := func(event string, outage time.Duration) Cell {
 		return Cell{Subject: regent, Database: empty, Event: event, Trials: []Trial{{Outage: outage}}}

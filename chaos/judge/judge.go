@@ -140,9 +140,8 @@ type Verdict struct {
 	Windows []Window
 	// Lists and Questions count the lists and the operations that were checked.
 	Lists, Questions int
-	// Rate is the lowest number of polls per second of any member. Blind is the longest time without a poll.
-	Rate  float64
-	Blind time.Duration
+	// Rate is the lowest number of polls per second of any member.
+	Rate float64
 
 	Violations []Violation
 }
@@ -284,11 +283,11 @@ func (v *Verdict) judgeWriter(e Evidence, t Testimony, mayLose bool) (lost []wor
 // judgeWatch checks that the watcher polled often enough.
 func (v *Verdict) judgeWatch(e Evidence) {
 	for i, m := range e.Members {
-		rate, blind := e.watched(m)
+		rate := e.watched(m)
 		if i == 0 || rate < v.Rate {
 			v.Rate = rate
 		}
-		v.Blind = max(v.Blind, blind)
+
 		if rate < e.MinRate {
 			v.violate(Blind, "%s was looked at %.0f times a second, and at least %.0f are needed", m, rate, e.MinRate)
 		}
@@ -296,14 +295,14 @@ func (v *Verdict) judgeWatch(e Evidence) {
 }
 
 // watched returns how often a member was polled while it was able to answer.
-func (e Evidence) watched(member string) (rate float64, blind time.Duration) {
+func (e Evidence) watched(member string) float64 {
 	from, awake, looks := e.From, time.Duration(0), 0.0
 	piece := func(to time.Duration) {
 		if to <= from {
 			return
 		}
-		r, b := workload.Rate(e.WatcherSpans, member, from, to)
-		looks, awake, blind = looks+r*(to-from).Seconds(), awake+to-from, max(blind, b)
+		r, _ := workload.Rate(e.WatcherSpans, member, from, to)
+		looks, awake = looks+r*(to-from).Seconds(), awake+to-from
 	}
 	still := slices.SortedFunc(slices.Values(slices.Concat(e.Freezes, e.Mute)),
 		func(a, b workload.Freeze) int { return cmp.Compare(a.From, b.From) })
@@ -315,9 +314,9 @@ func (e Evidence) watched(member string) (rate float64, blind time.Duration) {
 	}
 	piece(e.To)
 	if awake <= 0 {
-		return e.MinRate, blind // the member could never answer
+		return e.MinRate // the member could never answer
 	}
-	return looks / awake.Seconds(), blind
+	return looks / awake.Seconds()
 }
 
 func ms(d time.Duration) string { return d.Round(time.Millisecond).String() }

@@ -62,7 +62,7 @@ func plannedForms() []string {
 		"switchover from NODE to NODE", "ask for a switchover from NODE to NODE", "pause the cluster", "resume the cluster",
 		"set NAME=VALUE", "wait SPAN", "write COUNT rows at NODE", "write COUNT megabytes of WAL at NODE", "checkpoint NODE",
 		"make a logical slot at NODE", "keep all cores busy", "hide the archive", "take checkpoints during SPAN",
-		"block the replay of NODE", "unblock the replay", "switchover to the site of NODE",
+		"block the replay of NODE", "switchover to the site of NODE",
 	}
 }
 

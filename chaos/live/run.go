@@ -64,7 +64,6 @@ type run struct {
 	notes             []string            // what a walk has seen that is no failure
 	severities        map[string]severity // of those entries of broken that are not unsafe
 	lostServers       []*sandbox.StoreServer
-	unblock           func()         // ends the query that blocks a replay
 	poweredOn         time.Duration  // the end of a power failure
 	crashedCopy       bool           // the profile has a copy of the primary's data from that failure
 	held              *held          // nil before `hold sessions`

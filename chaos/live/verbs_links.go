@@ -27,8 +27,10 @@ func linkVerbs() []Verb {
 			Doc: "Drops the packets to and from one server after the other. With the embedded store, those of each other member's Raft port."},
 		{Form: "let NODE lead raft", do: letLeadRaft,
 			Doc: "Freezes the Raft leader for a moment, again and again, until that standby is elected."},
-		{Form: "run a report at NODE", do: runReport,
+		{Form: "run a report at NODE", do: func(c call) error { return runReport(c, false) },
 			Doc: "A transaction on that standby holds up its replay, until `end the disturbance` or `max_standby_streaming_delay`."},
+		{Form: "block the replay of NODE", do: func(c call) error { return runReport(c, true) },
+			Doc: "The same, but the transaction runs statements all the time."},
 	}
 }
 
@@ -73,7 +75,7 @@ func letLeadRaft(c call) error {
 	})
 }
 
-func runReport(c call) error {
+func runReport(c call, active bool) error {
 	report, err := c.session(c.ctx, c.node)
 	if err != nil {
 		return err
@@ -83,7 +85,14 @@ func runReport(c call) error {
 	if _, err := report.Exec(c.ctx, "BEGIN; SELECT count(*) FROM "+table); err != nil {
 		return err
 	}
-	c.lasts(func() error { return report.Close(c.over) })
+	c.meanwhile(func(ctx context.Context) error {
+		for active { // in short statements, so that the session notices its client's end
+			_, err := report.Exec(ctx, "SELECT pg_sleep(1)")
+			active = err == nil
+		}
+		<-ctx.Done()
+		return report.Close(c.over)
+	})
 	leader, err := c.member("leader")
 	if err == nil {
 		err = query(c.ctx, leader, "BEGIN; LOCK TABLE "+table+"; COMMIT", nil)

@@ -3,7 +3,6 @@ package live
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/pgregent/regent/chaos/testbed"
 	"github.com/pgregent/regent/internal/sandbox"
@@ -14,15 +13,6 @@ func productionVerbs() []Verb {
 	return []Verb{
 		{Form: "kill all nodes", do: killAll, Doc: "Simulates a power failure. No member sees another one die."},
 		{Form: "start all agents", do: startAll, Doc: "Ends the power failure."},
-		{Form: "block the replay of NODE", Needs: Profile, do: blockReplay,
-			Doc: "A query on that standby conflicts with recovery, until `unblock the replay` or `max_standby_streaming_delay`."},
-		{Form: "unblock the replay", Needs: Profile, Doc: "Ends that query.", do: func(c call) error {
-			if c.unblock == nil {
-				return errors.New("no replay is blocked")
-			}
-			c.unblock()
-			return nil
-		}},
 		{Form: "take checkpoints during SPAN", Needs: Profile, do: takeCheckpoints,
 			Doc: "Changes every page and takes a checkpoint, again and again."},
 		{Form: "hang the volume of NODE", Needs: Volumes, do: onVolume((*testbed.Volume).Freeze),
@@ -52,16 +42,6 @@ func startAll(c call) (err error) {
 		err = errors.Join(err, powerOn(c.ctx, c.names[name]))
 	}
 	return err
-}
-
-func blockReplay(c call) error {
-	release, err := c.Profile.BlockReplay(c.over, c.node)
-	if err != nil {
-		return fmt.Errorf("block the replay of %s: %w", c.node.Name(), err)
-	}
-	c.unblock = release
-	c.undo = append(c.undo, func() error { release(); return nil })
-	return nil
 }
 
 func takeCheckpoints(c call) error {

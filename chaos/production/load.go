@@ -2,12 +2,9 @@ package production
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
-
-	"github.com/jackc/pgx/v5"
 
 	"github.com/pgregent/regent/internal/sandbox"
 )
@@ -60,45 +57,4 @@ func (p *Profile) longQueryRuns(ctx context.Context) (err error) {
 		}
 	}
 	return err
-}
-
-// BlockReplay makes a query on a standby hold up its replay, and returns once it does. The query runs
-// until release is called or PostgreSQL cancels it, after max_standby_streaming_delay.
-func (p *Profile) BlockReplay(ctx context.Context, standby *sandbox.Node) (release func(), err error) {
-	err = p.steps(ctx, step{"create a table", p.statement(`CREATE TABLE IF NOT EXISTS regent_report (n int)`)},
-		step{"wait for the members", p.settled})
-	if err != nil {
-		return nil, err
-	}
-	conn, err := pgx.Connect(ctx, standby.DSN())
-	if err != nil {
-		return nil, fmt.Errorf("connect to %s: %w", standby.Name(), err)
-	}
-	if _, err := conn.Exec(ctx, `BEGIN; SELECT count(*) FROM regent_report`); err != nil {
-		return nil, errors.Join(fmt.Errorf("query %s: %w", standby.Name(), err), conn.Close(ctx))
-	}
-	running, stop := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		for sleeps := true; sleeps; { // in short statements, so that the session notices its client's end
-			_, err := conn.Exec(running, `SELECT pg_sleep(1)`)
-			sleeps = err == nil
-		}
-		_ = conn.Close(running) // it has ended either way
-	}()
-	release = func() {
-		stop()
-		<-done
-	}
-	err = p.steps(ctx, step{"alter the table", p.statement(`ALTER TABLE regent_report ALTER n SET DEFAULT 0`)},
-		step{"wait until replay is blocked", func(ctx context.Context) error {
-			return holds(ctx, standby.DSN(), "nobody waits for the lock",
-				`SELECT EXISTS (SELECT FROM pg_locks WHERE NOT granted AND mode = 'AccessExclusiveLock')`)
-		}})
-	if err != nil {
-		release()
-		return nil, err
-	}
-	return release, nil
 }

@@ -52,36 +52,26 @@ func (s *Testbed) mount(node string, which sandbox.Disk, room int64) error {
 	return nil
 }
 
-func (s *Testbed) disk(node string, which sandbox.Disk) (*disk, error) {
+// onDisk does something to a node's small disk. what is for the error.
+func (s *Testbed) onDisk(node string, which sandbox.Disk, what string, do func(*disk) error) error {
 	d := s.disks[diskOf{node, which}]
 	if d == nil {
-		return nil, fmt.Errorf("%s has no small disk %s: name it in the testbed's options", node, which)
+		return fmt.Errorf("%s has no small disk %s: name it in the testbed's options", node, which)
 	}
-	return d, nil
+	if err := do(d); err != nil {
+		return fmt.Errorf("%s the disk %s of %s: %w", what, which, node, err)
+	}
+	return nil
 }
 
 // Fill takes all the space that is left on a node's disk, at once. Free gives it back.
 func (s *Testbed) Fill(node string, which sandbox.Disk) error {
-	d, err := s.disk(node, which)
-	if err != nil {
-		return err
-	}
-	if err := d.fill(); err != nil {
-		return fmt.Errorf("fill the disk %s of %s: %w", which, node, err)
-	}
-	return nil
+	return s.onDisk(node, which, "fill", (*disk).fill)
 }
 
 // Free undoes Fill.
 func (s *Testbed) Free(node string, which sandbox.Disk) error {
-	d, err := s.disk(node, which)
-	if err != nil {
-		return err
-	}
-	if err := d.resize(d.size); err != nil {
-		return fmt.Errorf("free the disk %s of %s: %w", which, node, err)
-	}
-	return nil
+	return s.onDisk(node, which, "free", func(d *disk) error { return d.resize(d.size) })
 }
 
 // fill shrinks the disk to the size of its contents. Processes may write to it meanwhile.
@@ -106,26 +96,12 @@ func (d *disk) resize(bytes int64) error {
 // already open stay writable, because the kernel makes a file system with such files read-only only when the device
 // fails. So PostgreSQL notices when it opens its next file, at the latest at its next start. Writable undoes it.
 func (s *Testbed) ReadOnly(node string, which sandbox.Disk) error {
-	d, err := s.disk(node, which)
-	if err != nil {
-		return err
-	}
-	if err := d.cover(); err != nil {
-		return fmt.Errorf("make the disk %s of %s read-only: %w", which, node, errors.Join(err, d.uncover()))
-	}
-	return nil
+	return s.onDisk(node, which, "write-protect", (*disk).cover)
 }
 
 // Writable undoes ReadOnly.
 func (s *Testbed) Writable(node string, which sandbox.Disk) error {
-	d, err := s.disk(node, which)
-	if err != nil {
-		return err
-	}
-	if err := d.uncover(); err != nil {
-		return fmt.Errorf("make the disk %s of %s writable: %w", which, node, err)
-	}
-	return nil
+	return s.onDisk(node, which, "unprotect", (*disk).uncover)
 }
 
 // cover puts read-only bind mounts over the disk's directories. It covers the subdirectories first, because PostgreSQL

@@ -42,11 +42,11 @@ func figuresCommand() *cobra.Command {
 	f := figuresFlags{stores: []string{"etcd3"}, inside: testbed.Enter}
 	cmd := &cobra.Command{
 		Use: "figures", Short: "Measure the manual's table: Regent, Patroni and bare PostgreSQL in one run", Args: cobra.NoArgs,
-		Long: "Measure how long each event stops writes, and what the agents cost as a database grows. Print the tables, and Regent's goals.\n" +
+		Long: "Measure how long each event stops writes, and what the agents cost as a database grows. Print the tables.\n" +
 			"The application's clients follow docs/connect.md, in the checkout of --write or in the working directory.\n" +
 			"Without that page, only the figures at the server are measured.\n" +
 			"--again needs the binaries of the run that it completes. `--again " + unfinished + "` chooses all failed and missing cells.\n" +
-			"The exit code is 1 if a trial failed. The table is written all the same. A missed goal does not change the exit code.",
+			"The exit code is 1 if a trial failed. The table is written all the same. ",
 		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context()) },
 	}
 	cmd.Flags().StringVar(&f.patroni, "patroni", "patroni", "Patroni's `executable`")
@@ -113,13 +113,12 @@ func (f *figuresFlags) publish(text []byte) error {
 	return errors.Join(writeJSON(filepath.Join(f.root, resultsFile), r), f.renderPages(r))
 }
 
-// renderPages writes the tables, and prints the goals.
+// renderPages writes the tables, and says which cells are unfinished.
 func (f *figuresFlags) renderPages(r bench.Results) (err error) {
 
 	for _, s := range r.Sections() {
 		err = errors.Join(err, f.pageOf(s).write(s.Text))
 	}
-	live.Printf(os.Stdout, "\n%s", r.Goals())
 	if left := r.Unfinished(); len(left) > 0 {
 		live.Printf(os.Stdout, "\n`--again %s` measures what failed or is missing: %s\n", unfinished, strings.Join(left, ", "))
 	}
@@ -169,9 +168,6 @@ func (f *figuresFlags) measure(ctx context.Context, o live.Options) (err error) 
 		if s.Page != "README.md" { // its table has nothing new
 			live.Printf(os.Stdout, "\n%s", s.Text)
 		}
-	}
-	if f.root == "" || f.only != "" { // otherwise they come with the pages
-		live.Printf(os.Stdout, "\n%s", r.Goals())
 	}
 	live.Printf(os.Stdout, "\nThe run took %s.\n", time.Since(began).Round(time.Second))
 	if failed := r.Failed(); len(failed) > 0 {

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -77,19 +78,11 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.Scope == "" {
-		o.Scope = "demo"
-	}
-	if o.Nodes == 0 {
-		o.Nodes = 3
-	}
+	o.Scope, o.Nodes, o.RestartAfter = cmp.Or(o.Scope, "demo"), cmp.Or(o.Nodes, 3), cmp.Or(o.RestartAfter, time.Second)
 	if o.TTL == 0 {
-		o.TTL, o.LoopWait, o.RetryTimeout = 2*time.Second, time.Second, time.Second
+		o.TTL, o.LoopWait, o.RetryTimeout = RaftStore.Timings()
 	}
 	o.TLS = o.TLS || o.ClientCertificates
-	if o.RestartAfter == 0 {
-		o.RestartAfter = time.Second
-	}
 	return o
 }
 

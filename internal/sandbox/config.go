@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -160,17 +161,21 @@ func (n *Node) NameStores(store, target string) error {
 
 // RaftSection returns the section that makes all nodes and witnesses voters of one embedded store.
 func (n *Node) RaftSection() string {
-	var partners []string
-	for _, other := range n.c.nodes {
-		if other != n {
-			partners = append(partners, at(other.machine, other.raftPort))
-		}
-	}
-	for _, w := range n.c.witnesses {
-		partners = append(partners, w.addr())
-	}
+	self := at(n.machine, n.raftPort)
 	return fmt.Sprintf("raft:\n  self_addr: %s\n  partner_addrs: [%s]\n  data_dir: %s\n  password: \"%s\"\n",
-		at(n.machine, n.raftPort), strings.Join(partners, ", "), n.RaftDir(), n.c.secret)
+		self, n.c.partnersOf(self), n.RaftDir(), n.c.secret)
+}
+
+// partnersOf lists the addresses of all other voters.
+func (c *Cluster) partnersOf(self string) string {
+	var all []string
+	for _, n := range c.nodes {
+		all = append(all, at(n.machine, n.raftPort))
+	}
+	for _, w := range c.witnesses {
+		all = append(all, w.addr())
+	}
+	return strings.Join(slices.DeleteFunc(all, func(addr string) bool { return addr == self }), ", ")
 }
 
 func seconds(d time.Duration) string { return strconv.FormatFloat(d.Seconds(), 'g', -1, 64) }

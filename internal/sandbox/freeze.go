@@ -25,11 +25,7 @@ const (
 )
 
 // Frozen is a set of stopped processes.
-type Frozen struct {
-	node *Node
-	part Part
-	pids []int
-}
+type Frozen struct{ pids []int }
 
 // freezeTimeout limits how long processes may take to stop after SIGSTOP.
 const freezeTimeout = 5 * time.Second
@@ -41,14 +37,14 @@ const freezeTimeout = 5 * time.Second
 // Freeze never uses the cgroup freezer. That needs a delegated cgroup, which tests seldom have. It also thaws all
 // processes at once, whereas Thaw chooses the worst order.
 func (n *Node) Freeze(part Part) (*Frozen, error) {
-	f := &Frozen{node: n, part: part}
+	f := &Frozen{}
 	ctx, cancel := context.WithTimeout(context.Background(), freezeTimeout)
 	defer cancel()
 	for {
 		moving := 0
-		pids, err := n.pidsOf(part)
-		if err != nil {
-			return nil, err
+		pids := n.Find(part)
+		if len(pids) == 0 && part != Whole {
+			return nil, fmt.Errorf("freeze the %s of %s: it isn't running", part, n.name)
 		}
 		// PostgreSQL may fork a backend just before it is stopped, so repeat until no process runs.
 		for _, pid := range pids {
@@ -92,14 +88,6 @@ func (f *Frozen) Thaw() {
 	for _, pid := range f.pids {
 		_ = unix.Kill(pid, unix.SIGCONT) // it may have been killed meanwhile
 	}
-}
-
-func (n *Node) pidsOf(part Part) ([]int, error) {
-	pids := n.Find(part)
-	if len(pids) == 0 && part != Whole {
-		return nil, fmt.Errorf("freeze the %s of %s: it isn't running", part, n.name)
-	}
-	return pids, nil
 }
 
 // standsStill reports whether a process is stopped or gone.

@@ -253,20 +253,34 @@ func (n *Node) Runs() (starts int, lastExit string) {
 // StopAgent ends the agent by SIGTERM, as an operator does, and returns when it has ended.
 // The node is off then.
 func (n *Node) StopAgent(ctx context.Context) error {
-	n.PowerOff()
-	n.mu.Lock()
-	proc, ended := n.agent, n.ended
-	n.mu.Unlock()
-	if proc == nil {
-		return nil
+	if err := n.TellAgentToEnd(); err != nil {
+		return err
 	}
-	if err := proc.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
-		return fmt.Errorf("stop the agent of %s: %w", n.name, err)
-	}
-	return n.awaitEnd(ctx, ended)
+	return n.AwaitAgentEnd(ctx)
 }
 
-func (n *Node) awaitEnd(ctx context.Context, ended <-chan struct{}) error {
+// TellAgentToEnd sends the agent SIGTERM, as StopAgent does, and doesn't wait. The node is off then.
+func (n *Node) TellAgentToEnd() error {
+	n.PowerOff()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.agent == nil {
+		return nil
+	}
+	if err := n.agent.Signal(syscall.SIGTERM); err != nil && !errors.Is(err, os.ErrProcessDone) {
+		return fmt.Errorf("stop the agent of %s: %w", n.name, err)
+	}
+	return nil
+}
+
+// AwaitAgentEnd returns when no agent runs.
+func (n *Node) AwaitAgentEnd(ctx context.Context) error {
+	n.mu.Lock()
+	running, ended := n.agent != nil, n.ended
+	n.mu.Unlock()
+	if !running {
+		return nil
+	}
 	select {
 	case <-ended:
 		return nil
@@ -290,34 +304,19 @@ func (n *Node) KillAgent() error {
 
 // KillPostmaster ends the postmaster by SIGKILL. Its children end by themselves, some only
 // when their client's statement does (safety rule S1).
-func (n *Node) KillPostmaster() error {
-	pid, ok := n.PostmasterPID()
-	if !ok {
-		return fmt.Errorf("kill the postmaster of %s: it isn't running", n.name)
-	}
-	if err := unix.Kill(pid, unix.SIGKILL); err != nil {
-		return fmt.Errorf("kill the postmaster of %s: %w", n.name, err)
-	}
-	return nil
-}
+func (n *Node) KillPostmaster() error { return n.Signal(Postmaster, unix.SIGKILL) }
 
 // KillNode simulates a power failure, except that the kernel still closes the connections. The agent, the keeper and
 // PostgreSQL die at once, and stay down until PowerOn.
 func (n *Node) KillNode() error {
 	n.PowerOff()
-	n.mu.Lock()
-	ended, running := n.ended, n.agent != nil
-	n.mu.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), endTimeout)
 	defer cancel()
 	if err := killAll(ctx, n.processes); err != nil {
 		return fmt.Errorf("kill node %s: %w", n.name, err)
 	}
 	n.watchdog.powerOff()
-	if !running {
-		return nil
-	}
-	return n.awaitEnd(ctx, ended)
+	return n.AwaitAgentEnd(ctx)
 }
 
 func (n *Node) processes() []process { return processesOf(n.dir, n.c.programs()) }
@@ -334,30 +333,25 @@ func (n *Node) AgentPID() (int, bool) {
 
 // KeeperPID returns the PID of the running keeper, which it finds by the keeper's lock.
 func (n *Node) KeeperPID() (int, bool) {
-	content, err := os.ReadFile(filepath.Join(n.RunDir(), "keeper.lock"))
-	if err != nil {
-		return 0, false
-	}
-	first, _, _ := strings.Cut(string(content), "\n")
-	pid, err := strconv.Atoi(strings.TrimPrefix(first, "pid "))
-	if err != nil {
-		return 0, false
-	}
-	p, ok := readProcess(pid)
-	return pid, ok && (p.exe == filepath.Join(n.c.opt.Bin, "regent-keeper") || p.exe == filepath.Join(n.c.opt.Former, "regent-keeper"))
+	p, ok := processIn(filepath.Join(n.RunDir(), "keeper.lock"))
+	return p.pid, ok && (p.exe == filepath.Join(n.c.opt.Bin, "regent-keeper") || p.exe == filepath.Join(n.c.opt.Former, "regent-keeper"))
 }
 
 // PostmasterPID returns the PID of the running postmaster.
 func (n *Node) PostmasterPID() (int, bool) {
-	content, err := os.ReadFile(filepath.Join(n.DataDir(), "postmaster.pid"))
-	if err != nil {
-		return 0, false
-	}
+	p, ok := processIn(filepath.Join(n.DataDir(), "postmaster.pid"))
+	return p.pid, ok && p.cwd == n.DataDir()
+}
+
+// processIn returns the process whose PID is in the first line of a file, if that runs.
+func processIn(file string) (process, bool) {
+	content, _ := os.ReadFile(file) // a missing file has no number
 	first, _, _ := strings.Cut(string(content), "\n")
-	pid, err := strconv.Atoi(first)
+	pid, err := strconv.Atoi(strings.TrimPrefix(first, "pid "))
 	if err != nil {
-		return 0, false
+		return process{}, false
 	}
-	p, ok := readProcess(pid)
-	return pid, ok && p.cwd == n.DataDir()
+	p, runs := readProcess(pid)
+	p.pid = pid
+	return p, runs
 }

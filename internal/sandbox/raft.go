@@ -22,11 +22,8 @@ func (c *Cluster) RaftStatus(ctx context.Context) ([]embedded.Status, error) {
 		return nil, fmt.Errorf("ask for raft's status: %w", err)
 	}
 	statuses, err := client.Status(ctx)
-	if closed := client.Close(); closed != nil {
+	if closed := client.Close(); closed != nil || len(statuses) == 0 {
 		return nil, fmt.Errorf("ask for raft's status: %w", errors.Join(err, closed))
-	}
-	if len(statuses) == 0 {
-		return nil, fmt.Errorf("ask for raft's status: %w", err)
 	}
 	return statuses, nil
 }
@@ -53,7 +50,5 @@ func (c *Cluster) RaftLeaderName(ctx context.Context) (string, error) {
 			return s.LeaderName, nil
 		}
 	}
-	return "", fmt.Errorf("ask for the raft leader: %w among %d answers (%v)", errNoRaftLeader, len(statuses), votes)
+	return "", fmt.Errorf("ask for the raft leader: no majority names one among %d answers (%v)", len(statuses), votes)
 }
-
-var errNoRaftLeader = errors.New("no majority names one")

@@ -48,7 +48,7 @@ func (n *Node) Ask(ctx context.Context, sql string) (string, error) {
 
 // AwaitAnswer repeats Ask until it returns want.
 func (n *Node) AwaitAnswer(ctx context.Context, sql, want string) error {
-	return insist(ctx, func() error {
+	return Insist(ctx, func() error {
 		got, err := n.Ask(ctx, sql)
 		if err == nil && got != want {
 			err = fmt.Errorf("%s answers %q to %s, and not %q", n.name, got, sql, want)
@@ -62,7 +62,7 @@ func (n *Node) AwaitAnswer(ctx context.Context, sql, want string) error {
 func AwaitStandbyLeader(ctx context.Context, nodes ...*Node) (leader *Node, err error) {
 	const streams = `SELECT (SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming' AND application_name ~ '^n[0-9]+$')
 		FROM pg_stat_wal_receiver WHERE status = 'streaming'`
-	err = insist(ctx, func() error {
+	err = Insist(ctx, func() error {
 		for _, leader = range nodes {
 			if st, _ := leader.Status(ctx); st.Role != "standby_leader" {
 				continue

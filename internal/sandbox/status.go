@@ -5,10 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pgregent/regent/internal/sandbox/workload"
@@ -26,35 +24,36 @@ type Status struct {
 }
 
 // Status asks the node's agent.
-func (n *Node) Status(ctx context.Context) (Status, error) {
-	var s Status
-	_, body, err := n.request(ctx, http.MethodGet, "/patroni", "")
+func (n *Node) Status(ctx context.Context) (s Status, err error) {
+	err = n.getJSON(ctx, "/patroni", &s)
+	return s, err
+}
+
+// getJSON ignores the status code, because an agent answers 503 while its PostgreSQL is down.
+func (n *Node) getJSON(ctx context.Context, path string, into any) error {
+	_, body, err := n.Get(ctx, path)
+	if err == nil {
+		err = json.Unmarshal(body, into)
+	}
 	if err != nil {
-		return s, err
+		return fmt.Errorf("ask the agent of %s: %w", n.name, err)
 	}
-	if err := json.Unmarshal(body, &s); err != nil {
-		return s, fmt.Errorf("read the status of %s: %w", n.name, err)
-	}
-	return s, nil
+	return nil
 }
 
 // Get returns the status code and the body of a route of the node's REST API.
 func (n *Node) Get(ctx context.Context, path string) (code int, body []byte, err error) {
-	return n.request(ctx, http.MethodGet, path, "")
+	return fetch(ctx, n.c.Client(), http.MethodGet, n.RESTURL()+path, "")
 }
 
 // Published returns each member's state in the store, as the node's agent reports it at GET /cluster. Agents publish
 // their state with some delay.
 func (n *Node) Published(ctx context.Context) (map[string]string, error) {
-	_, body, err := n.request(ctx, http.MethodGet, "/cluster", "")
-	if err != nil {
-		return nil, err
-	}
 	var cluster struct {
 		Members []struct{ Name, State string }
 	}
-	if err := json.Unmarshal(body, &cluster); err != nil {
-		return nil, fmt.Errorf("read the cluster from %s: %w", n.name, err)
+	if err := n.getJSON(ctx, "/cluster", &cluster); err != nil {
+		return nil, err
 	}
 	states := map[string]string{}
 	for _, m := range cluster.Members {
@@ -66,38 +65,11 @@ func (n *Node) Published(ctx context.Context) (map[string]string, error) {
 // Switchover asks the node's agent for a switchover and returns the response text. If to is empty, the agent chooses
 // the candidate. A status other than 200 is an error that contains the text.
 func (n *Node) Switchover(ctx context.Context, from, to string) (string, error) {
-	order := map[string]string{"leader": from}
-	if to != "" {
-		order["candidate"] = to
+	order := fmt.Sprintf(`{"leader": %q, "candidate": %q}`, from, to)
+	if to == "" {
+		order = fmt.Sprintf(`{"leader": %q}`, from)
 	}
-	payload, err := json.Marshal(order)
-	if err != nil {
-		return "", fmt.Errorf("ask %s for a switchover: %w", n.name, err)
-	}
-	code, body, err := n.request(ctx, http.MethodPost, "/switchover", string(payload))
-	if err != nil {
-		return "", err
-	}
-	if code != http.StatusOK {
-		return "", fmt.Errorf("ask %s for a switchover: answer %d: %s", n.name, code, body)
-	}
-	return string(body), nil
-}
-
-func (n *Node) request(ctx context.Context, method, path, payload string) (code int, body []byte, err error) {
-	req, err := http.NewRequestWithContext(ctx, method, n.RESTURL()+path, strings.NewReader(payload))
-	if err != nil {
-		return 0, nil, fmt.Errorf("ask the agent of %s: %w", n.name, err)
-	}
-	resp, err := n.c.Client().Do(req)
-	if err != nil {
-		return 0, nil, fmt.Errorf("ask the agent of %s: %w", n.name, err)
-	}
-	body, err = io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return 0, nil, fmt.Errorf("ask the agent of %s: %w", n.name, err)
-	}
-	return resp.StatusCode, body, nil
+	return fetchOK(ctx, n.c.Client(), http.MethodPost, n.RESTURL()+"/switchover", order)
 }
 
 // ErrNoPrimary means that no member was found out of recovery. It is joined with context.DeadlineExceeded if a member
@@ -134,9 +106,9 @@ func (n *Node) recovering(ctx context.Context) (bool, error) {
 // pollEvery is the polling interval for conditions.
 const pollEvery = 100 * time.Millisecond
 
-// insist retries until try succeeds or ctx ends. A slow try indicates a busy host, so insist then leaves more time to
+// Insist retries until try succeeds or ctx ends. A slow try indicates a busy host, so Insist then leaves more time to
 // what it waits for.
-func insist(ctx context.Context, try func() error) error {
+func Insist(ctx context.Context, try func() error) error {
 	for {
 		began := time.Now()
 		err := try()
@@ -149,9 +121,32 @@ func insist(ctx context.Context, try func() error) error {
 	}
 }
 
+// await is Insist for a condition whose check a frozen server would hold up. what completes "wait until".
+func await(ctx context.Context, what string, holds func(context.Context) error) error {
+	err := Insist(ctx, func() error {
+		ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+		defer cancel()
+		return holds(ctx)
+	})
+	if err != nil {
+		return fmt.Errorf("wait until %s: %w", what, err)
+	}
+	return nil
+}
+
+func (n *Node) awaitStatus(ctx context.Context, what string, holds func(Status) bool) error {
+	return await(ctx, "the agent of "+n.name+" "+what, func(ctx context.Context) error {
+		s, err := n.Status(ctx)
+		if err == nil && !holds(s) {
+			err = fmt.Errorf("it says %+v", s)
+		}
+		return err
+	})
+}
+
 // AwaitPrimary returns the primary once there is one.
 func (c *Cluster) AwaitPrimary(ctx context.Context) (n *Node, err error) {
-	if insist(ctx, func() error { n, err = c.Primary(ctx); return err }) != nil {
+	if Insist(ctx, func() error { n, err = c.Primary(ctx); return err }) != nil {
 		return nil, fmt.Errorf("wait for a primary: %w", context.Cause(ctx))
 	}
 	return n, nil
@@ -223,7 +218,7 @@ func (c *Cluster) SolePrimary(ctx context.Context, primary *Node) bool {
 
 // AwaitStreaming returns the primary once all other members stream from it.
 func (c *Cluster) AwaitStreaming(ctx context.Context) (n *Node, err error) {
-	if err := insist(ctx, func() error { n, err = c.StreamingNow(ctx); return err }); err != nil {
+	if err := Insist(ctx, func() error { n, err = c.StreamingNow(ctx); return err }); err != nil {
 		return nil, fmt.Errorf("wait until all members stream: %w", err)
 	}
 	return n, nil
@@ -231,20 +226,7 @@ func (c *Cluster) AwaitStreaming(ctx context.Context) (n *Node, err error) {
 
 // AwaitHealthy returns when the node's agent says that its PostgreSQL is running.
 func (n *Node) AwaitHealthy(ctx context.Context) error {
-	for {
-		look, cancel := context.WithTimeout(ctx, lookTimeout)
-		s, err := n.Status(look)
-		cancel()
-		if err == nil && s.State == "running" {
-			return nil
-		}
-		if err == nil {
-			err = fmt.Errorf("it says %q", s.State)
-		}
-		if !pause(ctx, pollEvery) {
-			return fmt.Errorf("wait for the agent of %s: %w: %w", n.name, context.Cause(ctx), err)
-		}
-	}
+	return n.awaitStatus(ctx, "says that PostgreSQL runs", func(s Status) bool { return s.State == "running" })
 }
 
 // Streaming returns the members that stream directly from n, sorted by name.

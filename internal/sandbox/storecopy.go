@@ -11,28 +11,13 @@ import (
 )
 
 // DeleteAll deletes every key that the store holds. Sessions and leases stay.
-func (s *StoreServer) DeleteAll(ctx context.Context) error {
+func (s *StoreServer) DeleteAll(ctx context.Context) (err error) {
 	if s.kind == Etcd3Store { // a key and a range end of one zero byte select all keys
-		if _, err := s.post(ctx, "/v3/kv/deleterange", `{"key": "AA==", "range_end": "AA=="}`); err != nil {
-			return fmt.Errorf("delete all keys: %w", err)
-		}
-		return nil
+		_, err = s.post(ctx, "/v3/kv/deleterange", `{"key": "AA==", "range_end": "AA=="}`)
+	} else {
+		_, err = s.send(ctx, http.MethodDelete, "/v1/kv/?recurse=true", "")
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodDelete, "http://"+s.Addr()+"/v1/kv/?recurse=true", nil)
-	if err != nil {
-		return fmt.Errorf("delete all keys: %w", err)
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return fmt.Errorf("delete all keys: %w", err)
-	}
-	if err := resp.Body.Close(); err != nil {
-		return fmt.Errorf("delete all keys: %w", err)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("delete all keys: answer %d", resp.StatusCode)
-	}
-	return nil
+	return err
 }
 
 // Save copies what the server has written to a directory, which is re-created. The server must be down.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -31,6 +30,15 @@ type Stores struct {
 	Members []*StoreServer
 	// Kubernetes is nil for other stores. If it is set, Members are its etcd, and a cluster needs it in its Options.
 	Kubernetes *Kubernetes
+}
+
+// StartStore is StartStores for one server on this host.
+func StartStore(ctx context.Context, k StoreKind, program, dir string) (*StoreServer, error) {
+	s, err := startServers(ctx, StoreOptions{Kind: k, Program: program, Dir: dir})
+	if err != nil {
+		return nil, err
+	}
+	return s.Members[0], nil
 }
 
 // StartStores runs the servers and returns when all of them know a leader.
@@ -117,10 +125,7 @@ func (s *Stores) Member(name string) *StoreServer {
 	return nil
 }
 
-var (
-	errNoStoreLeader = errors.New("no server that answers names one")
-	errOneServer     = errors.New("there is one server only")
-)
+var errNoStoreLeader = errors.New("no server that answers names one")
 
 // Leader returns the store's leader, according to the first server that knows one.
 func (s *Stores) Leader(ctx context.Context) (*StoreServer, error) {
@@ -183,19 +188,15 @@ func (s *StoreServer) etcdStatus(ctx context.Context) (id, leader string, err er
 // the old leader may win the election again, and the transfer is then repeated.
 func (s *Stores) MoveLeader(ctx context.Context) (from, to *StoreServer, err error) {
 	if len(s.Members) < 2 {
-		return nil, nil, fmt.Errorf("move the store's leader: %w", errOneServer)
+		return nil, nil, errors.New("move the store's leader: there is one server only")
 	}
 	if from, err = s.Leader(ctx); err != nil {
 		return nil, nil, err
 	}
-	for {
-		if to, err = s.handOver(ctx, from); err == nil {
-			return from, to, nil
-		}
-		if !pause(ctx, pollEvery) {
-			return from, nil, fmt.Errorf("move the store's leader: %w", errors.Join(context.Cause(ctx), err))
-		}
+	if err := Insist(ctx, func() error { to, err = s.handOver(ctx, from); return err }); err != nil {
+		return from, nil, fmt.Errorf("move the store's leader: %w", err)
 	}
+	return from, to, nil
 }
 
 // handOverTimeout is the time after which a transfer is repeated.
@@ -214,15 +215,14 @@ func (s *Stores) handOver(ctx context.Context, from *StoreServer) (*StoreServer,
 	if err != nil {
 		return nil, err
 	}
-	for {
-		to, err := s.Leader(ctx)
-		if err == nil && to != from {
-			return to, nil
+	var to *StoreServer
+	err = Insist(ctx, func() error {
+		if to, err = s.Leader(ctx); to == from {
+			return fmt.Errorf("%s still leads", from.name)
 		}
-		if !pause(ctx, pollEvery) {
-			return nil, fmt.Errorf("wait for another one: %w", errors.Join(context.Cause(ctx), err))
-		}
-	}
+		return err
+	})
+	return to, err
 }
 
 // moveEtcd hands over to the first other server that answers.
@@ -250,7 +250,7 @@ func (s *Stores) MakeLeader(ctx context.Context, to *StoreServer) error {
 	if to.kind != Etcd3Store {
 		return fmt.Errorf("make %s the store's leader: only etcd's leader can be chosen", to.name)
 	}
-	err := insist(ctx, func() error {
+	err := Insist(ctx, func() error {
 		id, leader, err := to.etcdStatus(ctx)
 		if err != nil || id == leader {
 			return err
@@ -294,22 +294,7 @@ func (s *StoreServer) EndSession(ctx context.Context, key string) error {
 func (s *StoreServer) send(ctx context.Context, method, path, payload string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*lookTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+s.Addr()+path, strings.NewReader(payload))
-	if err != nil {
-		return "", err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", err
-	}
-	said, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return "", err
-	}
-	if resp.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s at %s: answer %d: %s", path, s.name, resp.StatusCode, said)
-	}
-	return string(said), nil
+	return fetchOK(ctx, http.DefaultClient, method, "http://"+s.Addr()+path, payload)
 }
 
 // Close ends all servers.
@@ -331,25 +316,13 @@ func (s *StoreServer) Name() string { return s.name }
 func (s *StoreServer) Machine() Machine { return s.machine }
 
 // Kill ends the server by SIGKILL, also a frozen one, and waits for its end. Start starts it again.
-func (s *StoreServer) Kill() error {
-	if err := s.process.Kill(); err != nil {
-		return fmt.Errorf("end server %s: %w", s.name, err)
-	}
-	return nil
-}
+func (s *StoreServer) Kill() error { return s.process.Kill() }
 
 // Freeze stops the server with SIGSTOP until Thaw.
-func (s *StoreServer) Freeze() error { return s.signal(unix.SIGSTOP) }
+func (s *StoreServer) Freeze() error { return s.process.Signal(unix.SIGSTOP) }
 
 // Thaw undoes Freeze.
-func (s *StoreServer) Thaw() error { return s.signal(unix.SIGCONT) }
-
-func (s *StoreServer) signal(sig unix.Signal) error {
-	if err := s.process.Signal(sig); err != nil {
-		return fmt.Errorf("send %s to server %s: %w", unix.SignalName(sig), s.name, err)
-	}
-	return nil
-}
+func (s *StoreServer) Thaw() error { return s.process.Signal(unix.SIGCONT) }
 
 // Tail returns the last lines of the server's log, for reports.
 func (s *StoreServer) Tail(lines int) string { return s.process.Tail(lines) }

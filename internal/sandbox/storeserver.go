@@ -1,15 +1,15 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 
@@ -114,26 +114,6 @@ type StoreServer struct {
 // storeTimeout bounds the wait for a server's first answer.
 const storeTimeout = 20 * time.Second
 
-// StartStore creates dir, runs a single-server store in it, and returns when the server answers. Close stops the
-// server. It also dies with this process.
-func StartStore(ctx context.Context, k StoreKind, program, dir string) (*StoreServer, error) {
-	s := &StoreServer{kind: k, name: "store", dir: dir, program: program, machine: here{}}
-	s.all = []*StoreServer{s}
-	err := s.lay()
-	if err == nil {
-		err = s.Start()
-	}
-	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
-		defer cancel()
-		err = s.Await(ctx)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("start %s: %w", k.Program(), errors.Join(err, s.Close()))
-	}
-	return s, nil
-}
-
 // lay makes the directory and takes the ports.
 func (s *StoreServer) lay() error {
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
@@ -222,20 +202,7 @@ func (s *StoreServer) quote(err error) error {
 func (s *StoreServer) get(ctx context.Context, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	return get(ctx, "http://"+s.Addr()+path)
-}
-
-func get(ctx context.Context, url string) (string, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return "", err
-	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return "", err
-	}
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	return string(body), errors.Join(err, resp.Body.Close())
+	return s.send(ctx, http.MethodGet, path, "")
 }
 
 // Section is the section of a configuration that names the server.
@@ -249,51 +216,20 @@ func (s *StoreServer) Section() string {
 // Addr is where it serves clients.
 func (s *StoreServer) Addr() string { return at(s.machine, s.port[0]) }
 
-// Requests are how many reads, writes and renewals of leases etcd has served, by its own metrics.
-func (s *StoreServer) Requests(ctx context.Context) (map[string]float64, error) {
-	text, err := get(ctx, "http://"+s.Addr()+"/metrics")
-	if err != nil {
-		return nil, fmt.Errorf("ask etcd for its metrics: %w", err)
-	}
-	kinds := map[string]string{
-		"etcd_mvcc_range_total": "reads", "etcd_mvcc_put_total": "writes", "etcd_debugging_lease_renewed_total": "renewals of leases",
-	}
-	out := map[string]float64{}
-	for line := range strings.SplitSeq(text, "\n") {
-		name, value, _ := strings.Cut(line, " ")
-		if kind := kinds[name]; kind != "" {
-			if out[kind], err = strconv.ParseFloat(value, 64); err != nil {
-				return nil, fmt.Errorf("read etcd's metrics: %s: %w", line, err)
-			}
-		}
-	}
-	if len(out) != len(kinds) {
-		return nil, fmt.Errorf("etcd's metrics tell %v only", out)
-	}
-	return out, nil
-}
-
 // Calls returns how many requests an etcd server has received, including those on watches and through its JSON gateway.
 func (s *StoreServer) Calls(ctx context.Context) (sum float64, err error) {
-	text, err := get(ctx, "http://"+s.Addr()+"/metrics")
-	if err != nil {
-		return 0, fmt.Errorf("ask etcd for its metrics: %w", err)
-	}
-	for line := range strings.SplitSeq(text, "\n") {
-		counter := "grpc_server_started_total{" // the end of a renewal's stream would count as a message too
-		if strings.Contains(line, `grpc_method="Watch"`) {
-			counter = "grpc_server_msg_received_total{"
+	samples, err := fetchMetrics(ctx, http.DefaultClient, "http://"+s.Addr())
+	for _, sample := range samples {
+		counter := "grpc_server_started_total" // the end of a renewal's stream would count as a message too
+		if slices.Contains(sample.Labels, "grpc_method=Watch") {
+			counter = "grpc_server_msg_received_total"
 		}
-		if strings.HasPrefix(line, counter) {
-			n, err := strconv.ParseFloat(line[strings.LastIndexByte(line, ' ')+1:], 64)
-			if err != nil {
-				return 0, fmt.Errorf("read etcd's metrics: %s: %w", line, err)
-			}
-			sum += n
+		if sample.Name == counter {
+			sum += sample.Value
 		}
 	}
 	if sum == 0 {
-		return 0, errors.New("etcd's metrics count no request")
+		return 0, cmp.Or(err, errors.New("etcd's metrics count no request"))
 	}
 	return sum, nil
 }

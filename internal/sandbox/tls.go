@@ -179,7 +179,7 @@ func (n *Node) RenewCertificate(ctx context.Context) error {
 		err = n.Signal(Agent, unix.SIGHUP)
 	}
 	if err == nil {
-		err = insist(ctx, func() error { return n.serves(ctx, made) })
+		err = Insist(ctx, func() error { return n.serves(ctx, made) })
 	}
 	if err != nil {
 		return fmt.Errorf("renew the certificate of %s: %w", n.name, err)

@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 )
 
@@ -26,17 +25,8 @@ func (w *Witness) addr() string { return at(w.machine, w.port) }
 
 // configuration returns the witness's file. The ports of all voters must be known by then.
 func (w *Witness) configuration() string {
-	var partners []string
-	for _, n := range w.c.nodes {
-		partners = append(partners, at(n.machine, n.raftPort))
-	}
-	for _, other := range w.c.witnesses {
-		if other != w {
-			partners = append(partners, other.addr())
-		}
-	}
 	return fmt.Sprintf("scope: %s\nname: %s\n%sraft:\n  self_addr: %s\n  partner_addrs: [%s]\n  data_dir: %s\n  password: \"%s\"\n",
-		w.c.opt.Scope, w.name, w.c.opt.siteSetting(w.name), w.addr(), strings.Join(partners, ", "), filepath.Join(w.dir, "raft"), w.c.secret)
+		w.c.opt.Scope, w.name, w.c.opt.siteSetting(w.name), w.addr(), w.c.partnersOf(w.addr()), filepath.Join(w.dir, "raft"), w.c.secret)
 }
 
 func (w *Witness) file() string { return filepath.Join(w.dir, "witness.yml") }

@@ -103,7 +103,7 @@ func former(tb testing.TB, bin string, o Options) string {
 	return dir
 }
 
-// end shows the store's keys if the test failed. REGENT_INTEROP_LOGS names a directory for the members' logs, failed or not.
+// end shows the store's keys if the test failed.
 func (c *Cluster) end() {
 	if c.tb.Failed() && c.Store != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
@@ -114,26 +114,7 @@ func (c *Cluster) end() {
 			}
 		}
 	}
-	if dir := os.Getenv("REGENT_INTEROP_LOGS"); dir != "" {
-		c.keepLogs(dir)
-	}
-}
 
-// keepLogs copies the members' complete logs and journals into a directory.
-func (c *Cluster) keepLogs(dir string) {
-	for _, n := range c.Nodes() {
-		to := filepath.Join(dir, strings.ReplaceAll(c.tb.Name(), "/", "-")+"-"+n.Name())
-		content, err := os.ReadFile(n.LogFile())
-		if err == nil {
-			err = os.WriteFile(to+".log", content, 0o600)
-		}
-		if err == nil && n.Program() == sandbox.Regent {
-			err = errors.Join(os.RemoveAll(to+".journal"), os.CopyFS(to+".journal", os.DirFS(n.JournalDir())))
-		}
-		if err != nil {
-			c.tb.Log(err)
-		}
-	}
 }
 
 // Patronictl runs patronictl with the member's file, and returns its output. It retries an edit-config that was

@@ -40,7 +40,7 @@ func (d *demo) open(ctx context.Context) error {
 		return d.withLogs(err)
 	}
 	d.step("%s made the cluster and is its %s", primary.Name(), d.paint(green, "primary"))
-	for streaming := map[string]bool{}; len(streaming) < len(d.cluster.Nodes())-1; d.wait(ctx, liveEvery) {
+	for streaming := map[string]bool{}; len(streaming) < len(d.cluster.Nodes())-1; _ = sandbox.Pause(ctx, liveEvery) {
 		names, err := primary.Streaming(ctx)
 		if err != nil && ctx.Err() != nil {
 			return d.withLogs(fmt.Errorf("wait for the replicas: %w", context.Cause(ctx)))
@@ -77,7 +77,7 @@ func (d *demo) list(ctx context.Context) error {
 		if err == nil && len(states) == len(d.cluster.Nodes()) && !slices.ContainsFunc(slices.Collect(maps.Values(states)), unsettled) {
 			break
 		}
-		d.wait(ctx, liveEvery)
+		_ = sandbox.Pause(ctx, liveEvery)
 	}
 	said, err := d.run(ctx, first, "list")
 	d.block(said)
@@ -108,7 +108,7 @@ func (d *demo) run(ctx context.Context, n *sandbox.Node, args ...string) (string
 // breathe lets a reader at a terminal catch up, and the client write, before something breaks.
 func (d *demo) breathe(ctx context.Context) {
 	if d.color {
-		d.wait(ctx, 3*time.Second)
+		_ = sandbox.Pause(ctx, 3*time.Second)
 	}
 }
 
@@ -120,7 +120,7 @@ func (d *demo) client(ctx context.Context) error {
 	d.block(d.page(ctx))
 	if d.color { // somebody is at the terminal
 		d.step("ten seconds to open it")
-		d.wait(ctx, 10*time.Second)
+		_ = sandbox.Pause(ctx, 10*time.Second)
 	}
 	ctx, cancel := context.WithTimeout(ctx, sceneLimit)
 	defer cancel()

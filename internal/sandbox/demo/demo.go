@@ -135,14 +135,6 @@ func (d *demo) script(ctx context.Context) error {
 	return nil
 }
 
-// wait lets time pass, unless ctx ends.
-func (d *demo) wait(ctx context.Context, t time.Duration) {
-	select {
-	case <-time.After(t):
-	case <-ctx.Done():
-	}
-}
-
 // breach notes a broken guarantee.
 func (d *demo) breach(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)

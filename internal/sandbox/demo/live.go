@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -54,12 +55,7 @@ func (l *live) tell(ctx context.Context, what string, done func() bool) error {
 
 func (l *live) look() {
 	now := l.watcher.Roles()
-	var names []string
-	for name := range now {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(now)) {
 		if was := l.roles[name]; was != "" && was != now[name] {
 			l.step("%s: %s → %s", name, roleWord(was), l.paintRole(now[name]))
 		}

@@ -48,7 +48,7 @@ func (d *demo) reasons(ctx context.Context, n *sandbox.Node, from time.Time, pha
 	deadline := time.Now().Add(settleLimit)
 	found, err := turns(n, from)
 	for err == nil && (len(found) == 0 || found[len(found)-1].derived.To != phase) && time.Now().Before(deadline) && ctx.Err() == nil {
-		d.wait(ctx, 20*time.Millisecond)
+		_ = sandbox.Pause(ctx, 20*time.Millisecond)
 		found, err = turns(n, from)
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package workload
 import (
 	"context"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"net"
 	"slices"
@@ -27,7 +26,7 @@ type ListsConfig struct {
 
 // Lists is a workload for checking linearizability. Some clients append to a few lists and get their contents back.
 // Others read the lists at every member. Each list is used only briefly, so that its history is short enough to check.
-// Run does the work. Closed may be called at any time.
+// Run does the work. All returns its history.
 type Lists struct {
 	cfg ListsConfig
 	// base is the first list's key. Successive workloads on one table use different keys.
@@ -38,7 +37,6 @@ type Lists struct {
 	ops  []ListOp
 	next int64 // the next value to append
 	conn int   // number of the newest connection
-	from int64 // the first list that Closed hasn't taken yet
 }
 
 const (
@@ -54,7 +52,7 @@ const (
 func NewLists(cfg ListsConfig) *Lists {
 	began := time.Since(cfg.Origin)
 	base := int64(began/time.Microsecond) << 20
-	return &Lists{cfg: cfg, base: base, from: base, began: began, next: 1}
+	return &Lists{cfg: cfg, base: base, began: began, next: 1}
 }
 
 // keyAt returns the key of the first list that is in use at that time.
@@ -158,65 +156,29 @@ func (l *Lists) note(op ListOp) {
 	l.ops = append(l.ops, op)
 }
 
-// Closed removes and returns the history of all lists that are no longer in use. It reads each of them once more at the
-// primary, and the history ends with these reads.
-func (l *Lists) Closed(ctx context.Context) ([]ListOp, error) {
-	// An operation takes at most insertTimeout, so a list's epoch must have been over for longer than that.
-	return l.before(ctx, l.keyAt(time.Since(l.cfg.Origin)-insertTimeout-listEpoch/2))
-}
-
-// All is like Closed, for all lists. Call it after Run has ended.
+// All returns the history. It reads each list once more at the primary, and the history ends with these reads. Call it after Run
+// has ended.
 func (l *Lists) All(ctx context.Context) ([]ListOp, error) {
-	return l.before(ctx, math.MaxInt64)
-}
-
-func (l *Lists) before(ctx context.Context, open int64) ([]ListOp, error) {
 	conn, err := l.connect(ctx, l.cfg.DSN)
 	if err != nil {
 		return nil, err
 	}
 	defer hangUp(conn)
-	op := ListOp{Client: -1, Node: nodeAt(conn, l.cfg.Nodes), Sent: time.Since(l.cfg.Origin)}
-	l.mu.Lock()
-	from := l.from
-	l.mu.Unlock()
-	rows, err := conn.Query(ctx, `SELECT key, items FROM regent_lists WHERE key >= $1 AND key < $2`, from, open)
-	if err != nil {
+	last := ListOp{Client: -1, Node: nodeAt(conn, l.cfg.Nodes), Sent: time.Since(l.cfg.Origin)}
+	var found map[int64][]int64
+	if err := conn.QueryRow(ctx, `SELECT json_object_agg(key, items) FROM regent_lists WHERE key >= $1`, l.base).Scan(&found); err != nil {
 		return nil, fmt.Errorf("read the lists: %w", err)
 	}
-	found := map[int64][]int64{}
-	var key int64
-	var items []int64
-	_, err = pgx.ForEachRow(rows, []any{&key, &items}, func() error { found[key] = slices.Clone(items); return nil })
-	if err != nil {
-		return nil, fmt.Errorf("read the lists: %w", err)
-	}
-	op.Answered = time.Since(l.cfg.Origin)
-	return l.take(open, op, found), nil
-}
-
-// take removes and returns the history of the lists below the key open, followed by their final reads.
-func (l *Lists) take(open int64, last ListOp, found map[int64][]int64) []ListOp {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var taken, kept []ListOp
+	last.Answered = time.Since(l.cfg.Origin)
+	all, seen := slices.Clone(l.ops), map[int64]bool{}
 	for _, op := range l.ops {
-		if op.Key < open {
-			taken = append(taken, op)
-		} else {
-			kept = append(kept, op)
-		}
-	}
-	l.ops, l.from = kept, open
-	seen := map[int64]bool{}
-	for _, op := range taken {
 		if !seen[op.Key] {
 			seen[op.Key] = true
 			last.Key, last.Values = op.Key, found[op.Key]
-			taken = append(taken, last)
+			all = append(all, last)
 		}
 	}
-	return taken
+	return all, nil
 }
 
 // nodeAt tells by the port which member a connection goes to.

@@ -10,28 +10,21 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// closedUntil collects closed lists until they hold n acknowledged appends that began after the given time.
-func closedUntil(t *testing.T, l *Lists, after time.Duration, n int) (ops []ListOp) {
+// awaitAppends waits for n acknowledged appends that began after the given time.
+func awaitAppends(t *testing.T, l *Lists, after time.Duration, n int) {
 	t.Helper()
 	ctx := limited(t)
 	for count := 0; count < n; {
-		more, err := l.Closed(ctx)
-		if err == nil {
-			ops = append(ops, more...)
-			for _, op := range more {
-				if op.Append != 0 && !op.Unknown && op.Sent > after {
-					count++
-				}
-			}
-		}
 		if !pause(ctx, 100*time.Millisecond) {
-			t.Fatalf("only %d appends are acknowledged (%v)", count, err)
+			t.Fatalf("only %d appends are acknowledged", count)
 		}
+		l.mu.Lock()
+		count = len(slices.DeleteFunc(slices.Clone(l.ops), func(op ListOp) bool { return op.Append == 0 || op.Unknown || op.Sent <= after }))
+		l.mu.Unlock()
 	}
-	return ops
 }
 
-func TestListsAreAppendedToReadAndClosed(t *testing.T) {
+func TestListsAreAppendedToAndRead(t *testing.T) {
 	s := newServer(t)
 	postmaster := s.start(false)
 	origin := time.Now()
@@ -40,7 +33,7 @@ func TestListsAreAppendedToReadAndClosed(t *testing.T) {
 		Members: []Target{{Name: "a", DSN: s.dsn()}}, Origin: origin,
 	})
 	stop := run(t, l)
-	ops := closedUntil(t, l, 0, 20)
+	awaitAppends(t, l, 0, 20)
 	if err := postmaster.Process.Signal(unix.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +41,12 @@ func TestListsAreAppendedToReadAndClosed(t *testing.T) {
 	_ = postmaster.Wait() // it was killed; a zombie would look alive to the next one
 	again := time.Since(origin)
 	s.start(false)
-	ops = append(ops, closedUntil(t, l, again, 20)...)
+	awaitAppends(t, l, again, 20)
 	stop()
+	ops, err := l.All(limited(t))
+	if err != nil {
+		t.Fatal(err)
+	}
 
 	last := map[int64][]int64{} // by key: what the last read of each list showed
 	reads := 0

@@ -2,13 +2,11 @@ package workload
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Stale is a client that stays connected to one member, like an application with a connection pool and no timeouts. It
@@ -74,21 +72,9 @@ const undefinedTable = "42P01"
 
 // Lost reads how many acknowledged rows are gone.
 func (s *Stale) Lost(ctx context.Context, dsn string) (int, error) {
-	conn, err := pgx.Connect(ctx, dsn)
+	present, err := readNumbers(ctx, dsn, `SELECT n FROM regent_stale WHERE run = $1 ORDER BY n`, s.run)
 	if err != nil {
-		return 0, fmt.Errorf("connect to read the rows of a stale client: %w", err)
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // read only: nothing to lose
-	rows, err := conn.Query(ctx, `SELECT n FROM regent_stale WHERE run = $1 ORDER BY n`, s.run)
-	if err != nil {
-		return 0, fmt.Errorf("read the rows of a stale client: %w", err)
-	}
-	present, err := pgx.CollectRows(rows, pgx.RowTo[int64])
-	if pg, ok := errors.AsType[*pgconn.PgError](err); ok && pg.Code == undefinedTable {
-		return len(s.acked), nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("read the rows of a stale client: %w", err)
+		return 0, fmt.Errorf("a stale client: %w", err)
 	}
 	lost := 0
 	for _, n := range s.acked {

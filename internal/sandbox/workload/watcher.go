@@ -108,11 +108,7 @@ func (w *Watcher) look(ctx context.Context, t Target, number int) (busy bool) {
 		}
 		return busy
 	}
-	defer func() {
-		limit, cancel := context.WithTimeout(context.WithoutCancel(ctx), 50*time.Millisecond)
-		defer cancel()
-		_ = conn.Close(limit) // it is broken or no longer needed
-	}()
+	defer hangUp(conn)
 	var wrote time.Duration
 	for ctx.Err() == nil {
 		began := time.Now()
@@ -200,9 +196,7 @@ func (w *Watcher) see(s Sighting) {
 func (w *Watcher) Roles() map[string]Role {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	out := make(map[string]Role, len(w.now))
-	maps.Copy(out, w.now)
-	return out
+	return maps.Clone(w.now)
 }
 
 // Role returns a member's role from a poll that began after the given time on the history's clock. It waits for such a

@@ -11,6 +11,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
 // WriterConfig says what to write where.
@@ -73,18 +75,8 @@ const (
 
 // NewWriter returns a writer that has not begun.
 func NewWriter(cfg WriterConfig) *Writer {
-	if cfg.Every == 0 {
-		cfg.Every = 5 * time.Millisecond
-	}
-	if cfg.Table == "" {
-		cfg.Table = Table
-	}
-	if cfg.Pause == 0 {
-		cfg.Pause = retryPause
-	}
-	if cfg.Patience == 0 {
-		cfg.Patience = insertTimeout
-	}
+	cfg.Every, cfg.Table = cmp.Or(cfg.Every, 5*time.Millisecond), cmp.Or(cfg.Table, Table)
+	cfg.Pause, cfg.Patience = cmp.Or(cfg.Pause, retryPause), cmp.Or(cfg.Patience, insertTimeout)
 	return &Writer{cfg: cfg, log: Writes{Next: 1}, news: make(chan struct{})}
 }
 
@@ -265,17 +257,7 @@ func (w *Writer) Await(ctx context.Context, n int, after time.Duration) error {
 
 // pause waits for d; false when ctx ended first.
 func pause(ctx context.Context, d time.Duration) bool {
-	if d <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
+	return procs.Pause(ctx, d) == nil && ctx.Err() == nil
 }
 
 // Rows returns the sorted numbers of the rows in a writer's table. It retries until ctx ends, because a failed
@@ -283,20 +265,21 @@ func pause(ctx context.Context, d time.Duration) bool {
 func Rows(ctx context.Context, dsn, table string) ([]int64, error) {
 	const again = 100 * time.Millisecond
 	for {
-		seqs, err := readRows(ctx, dsn, table)
+		seqs, err := readNumbers(ctx, dsn, `SELECT seq FROM `+table+` ORDER BY seq`)
 		if err == nil || !pause(ctx, again) {
 			return seqs, err
 		}
 	}
 }
 
-func readRows(ctx context.Context, dsn, table string) ([]int64, error) {
+// readNumbers returns none if the table is gone.
+func readNumbers(ctx context.Context, dsn, sql string, args ...any) ([]int64, error) {
 	conn, err := pgx.Connect(ctx, dsn)
 	if err != nil {
 		return nil, fmt.Errorf("connect to read the rows: %w", err)
 	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()        // read only: nothing to lose
-	rows, _ := conn.Query(ctx, `SELECT seq FROM `+table+` ORDER BY seq`) // its error comes with the rows
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // read only: nothing to lose
+	rows, _ := conn.Query(ctx, sql, args...)                      // its error comes with the rows
 	seqs, err := pgx.CollectRows(rows, pgx.RowTo[int64])
 	if sqlState(err) == undefinedTable {
 		return nil, nil
