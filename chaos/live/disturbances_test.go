@@ -26,7 +26,7 @@ func breakLinksOn(t *testing.T, k sandbox.StoreKind) {
 	playDisturbances(t, k, (*Script).BreaksALink)
 }
 
-// disturbOn plays a store's other disturbances, except those of package volume.
+// disturbOn plays a store's other disturbances, except those of volumes, which cmd/regent-chaos plays.
 func disturbOn(t *testing.T, k sandbox.StoreKind) {
 	t.Helper()
 	playDisturbances(t, k, func(s *Script) bool {

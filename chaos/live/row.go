@@ -47,8 +47,6 @@ type Result struct {
 	Unwatched bool `json:"unwatched,omitempty"`
 	// Undone means that a `do` step failed, so the figures are not those of the script's fault.
 	Undone bool `json:"undone,omitempty"`
-	// NotStreaming means that some member did not stream at the end.
-	NotStreaming bool `json:"not_streaming,omitempty"`
 	// Happened lists what happened in a disturbance, although nothing should have.
 	Happened []string `json:"happened,omitempty"`
 
@@ -69,8 +67,6 @@ type Result struct {
 	// Acked counts the writer's acknowledged rows, and Failovers the new timelines.
 	Acked     int `json:"acknowledged"`
 	Failovers int `json:"failovers"`
-	// Redo is how many bytes of WAL the primary had written since its last checkpoint when the script began.
-	Redo int64 `json:"redo_bytes"`
 	// After a power failure, AfterPowerOn is the time from its end to the first acknowledged insert. On the production
 	// profile, Recovery is how long PostgreSQL alone needs to recover a copy of the primary.
 	AfterPowerOn time.Duration `json:"after_power_on,omitempty"`
@@ -257,11 +253,11 @@ func (r *run) evidence(ctx context.Context, result *Result) judge.Evidence {
 	if r.script.disturbs() || r.key.quiet { // a promotion leaves a trace, however seldom a slowed member could be polled
 		e.MinRate = 0
 	}
-	result.Acked, result.Redo = a.Writer.Acked()-r.acked, r.redo
+	result.Acked = a.Writer.Acked() - r.acked
 	if since := cmp.Or(r.wholeSince, time.Duration(r.streamed.Load())); since > 0 {
 		e.Streaming = since - r.from
 	} else {
-		e.Trouble, result.NotStreaming = "not all members stream", true
+		e.Trouble = "not all members stream"
 	}
 	for _, m := range r.serverFreezes {
 		e.Mute = append(e.Mute, *m)

@@ -43,9 +43,8 @@ type run struct {
 	servers       map[string]int
 	logAt         map[string]int
 	firstTimeline uint64
-	unknown       int   // unanswered inserts before the script
-	acked         int   // acknowledged inserts before the script
-	redo          int64 // bytes of WAL since the last checkpoint, when the script began
+	unknown       int // unanswered inserts before the script
+	acked         int // acknowledged inserts before the script
 
 	bounds            []judge.Bound
 	mayLose, mayBeTwo bool
@@ -187,11 +186,8 @@ func (r *run) nameMembers(ctx context.Context) error {
 // remember records the state before the first step, for later comparison.
 func (r *run) remember(ctx context.Context) (err error) {
 	err = look(ctx, func(ctx context.Context) (err error) {
-		if r.firstTimeline, err = r.timeline(ctx); err != nil {
-			return err
-		}
-		return query(ctx, r.names["primary"], `SELECT pg_wal_lsn_diff(pg_current_wal_lsn(), redo_lsn)::bigint FROM pg_control_checkpoint()`,
-			&r.redo)
+		r.firstTimeline, err = r.timeline(ctx)
+		return err
 	})
 	if err != nil {
 		return err

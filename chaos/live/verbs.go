@@ -91,8 +91,6 @@ type Need string
 // The needs.
 const (
 	NoNeed Need = ""
-	// Launcher means that PostgreSQL is started through a script that can be told to hang or to fail.
-	Launcher Need = "launcher"
 	// Cables means that every node is a simulated host with its own network link.
 	Cables Need = "cables"
 	// Servers means that the store has several servers that can fail separately.

@@ -22,7 +22,7 @@ func Vocabulary(w io.Writer) {
 				continue
 			}
 			doc := v.Doc
-			if v.Needs != NoNeed && v.Needs != Launcher {
+			if v.Needs != NoNeed {
 				doc += fmt.Sprintf(" (Needs %s.)", v.Needs)
 			}
 			Printf(w, "| `%s %s` | %s |\n", part.kind, v.Form, doc)

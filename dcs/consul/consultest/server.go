@@ -19,8 +19,8 @@ import (
 	"github.com/pgregent/regent/internal/sandbox/procs"
 )
 
-// Find returns the path of a Consul server. It prefers CONSUL_BIN, then one next to this binary (see package
-// storetest), then the one that scripts/consul-server.sh builds, and then the one in PATH.
+// Find returns the path of a Consul server. It prefers CONSUL_BIN, then one next to this binary (see
+// testcluster.Main), then the one that scripts/consul-server.sh builds, and then the one in PATH.
 func Find() (string, error) {
 	candidates := []string{os.Getenv("CONSUL_BIN")}
 	if self, err := os.Executable(); err == nil {

@@ -38,7 +38,7 @@ func Binary(tb testing.TB, v Version) string {
 func (v Version) Variable() string { return "REGENT_ETCD_" + strings.ReplaceAll(string(v), ".", "") }
 
 // Find returns the path of a server of this version. It tries the one that the variable names, one next to this binary
-// (see package storetest), one that was built, and the one in PATH.
+// (see testcluster.Main), one that was built, and the one in PATH.
 func Find(v Version) (string, error) {
 	var candidates []string
 	if named := os.Getenv(v.Variable()); named != "" {
