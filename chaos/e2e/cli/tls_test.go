@@ -128,7 +128,7 @@ func startWithTLS(t *testing.T) *live {
 func (l *live) haproxy() *bouncer {
 	h := &bouncer{live: l, dir: l.T.TempDir(), port: pgtest.FreePort(l.T), password: l.Password()}
 	cfg := strings.NewReplacer(
-		"*:5000", fmt.Sprint("127.0.0.1:", h.port), "*:5001", fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.T)),
+		"127.0.0.1:5000", fmt.Sprint("127.0.0.1:", h.port), "127.0.0.1:5001", fmt.Sprint("127.0.0.1:", pgtest.FreePort(l.T)),
 		"check port 8008", "check",
 	).Replace(l.recipe("listen writes"))
 	for i, n := range l.Nodes() {
