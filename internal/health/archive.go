@@ -17,7 +17,6 @@ const (
 )
 
 func (a *assessor) checkArchive(r Report) {
-	const keep = " Keep this member until its WAL is archived."
 	name, archive := r.Member, r.Key.Archive
 	if archive.Gap != "" {
 		a.add(ArchiveGap, Critical, name, "The WAL archive may have a gap, at which a restore would stop.",
@@ -25,38 +24,46 @@ func (a *assessor) checkArchive(r Report) {
 			"Start any member that is down: a former primary archives the WAL that it has. If the gap remains, take a new base backup, "+
 				fmt.Sprintf("and then remove DATA_DIR.unarchived/gap.json on %s.", name))
 	}
+	if archive.Failing != "" || r.ArchiveWait > archiveLate {
+		a.record(backlogProblem(name, archive, r.ArchiveWait))
+	}
+}
+
+// backlogProblem is about WAL files that wait for the archive. oldest is the age of the first.
+func backlogProblem(member events.NodeName, archive events.Archiving, oldest time.Duration) Problem {
+	const keep = " Keep this member until its WAL is archived."
 	if archive.Failing != "" {
-		a.add(ArchiveFailing, Critical, name, fmt.Sprintf("Archiving fails on %s.", name), archive.Failing,
-			"Fix archive_command or its destination. If it refuses a file that its only destination has already, "+
-				"append `|| cmp -s %p ARCHIVE/%f` to it."+keep)
-	} else if r.ArchiveWait > archiveLate {
-		a.add(ArchiveBacklog, Warning, name, fmt.Sprintf("Archiving is late on %s.", name),
-			fmt.Sprintf("%d files wait, the oldest for %s", archive.Waiting, r.ArchiveWait.Round(time.Second)),
-			"See whether archive_command hangs or is too slow."+keep)
+		return Problem{
+			Code: ArchiveFailing, Severity: Critical, Member: member, Title: fmt.Sprintf("Archiving fails on %s.", member), Cause: archive.Failing,
+			Remedy: "Fix archive_command or its destination. If it refuses a file that its only destination has already, " +
+				"append `|| cmp -s %p ARCHIVE/%f` to it." + keep,
+		}
+	}
+	return Problem{
+		Code: ArchiveBacklog, Severity: Warning, Member: member, Title: fmt.Sprintf("Archiving is late on %s.", member),
+		Cause:  fmt.Sprintf("%d files wait, the oldest for %s", archive.Waiting, oldest.Round(time.Second)),
+		Remedy: "See whether archive_command hangs or is too slow." + keep,
 	}
 }
 
 // DiagnoseBacklog reports a member's unarchived WAL. s is nil if its PostgreSQL did not answer. The member's key counts
 // too, because a former primary's PostgreSQL doesn't know its backlog, and may be down.
 func DiagnoseBacklog(m events.Member, s *Server, now time.Time) (Diagnosis, bool) {
-	waiting, oldest := int64(m.Archive.Waiting), now.Sub(time.Unix(m.Archive.Since, 0))
-	archives := s != nil && s.archives()
-	if archives && s.Waiting >= waiting {
-		waiting, oldest = s.Waiting, time.Duration(s.Oldest)*time.Second
+	var r Report
+	if s != nil {
+		s.Complete(&r)
 	}
-	severity := Note
-	if oldest >= burst {
-		severity = Warning
+	archive, oldest := r.Key.Archive, r.ArchiveWait
+	if archive.Waiting < m.Archive.Waiting {
+		archive.Waiting, oldest = m.Archive.Waiting, now.Sub(time.Unix(m.Archive.Since, 0))
 	}
-	switch {
-	case archives && s.Failing != "" && s.Waiting > 0:
-		return Diagnosis{Critical, fmt.Sprintf("archiving fails on %s at %s; WAL files that wait: %d", m.Name, s.Failing, s.Waiting),
-			"PostgreSQL's log there has the command's output; until it is fixed, backups fall behind and the disk fills",
-			FaultOf(m.Name, ArchiveFailing)}, true
-	case waiting == 0 || archives && waiting <= usualBacklog:
-		return Diagnosis{}, false
+	d := backlogProblem(m.Name, archive, oldest).Diagnosis()
+	if archive.Failing != "" {
+		return d, true
 	}
-	return Diagnosis{severity, fmt.Sprintf("%d WAL files on %s wait for the archive", waiting, m.Name),
-		"keep the member until they are archived; if the number doesn't fall, see whether archive_command hangs or is too slow",
-		FaultOf(m.Name, ArchiveFailing, ArchiveBacklog)}, true
+	if oldest < burst {
+		d.Severity = Note
+	}
+	d.Fault = FaultOf(m.Name, ArchiveFailing, ArchiveBacklog)
+	return d, archive.Waiting > usualBacklog || archive.Waiting > 0 && (s == nil || !s.archives())
 }

@@ -9,9 +9,8 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// `regent doctor` looks ahead to the next failure, so it is stricter than an assessment. It also measures by itself,
-// because an agent may be down or may be Patroni. Each of its limits is beside the assessment's limit for the same thing,
-// in disks.go, retention.go and archive.go.
+// `regent doctor` looks ahead to the next failure, so it reports some problems earlier than an assessment, or at a higher level.
+// It also measures by itself, because an agent may be down or may be Patroni. The words and the advice are the problem's.
 
 // stricter has the codes that are more severe in a diagnosis than in an assessment. Doctor's exit codes depend on it.
 var stricter = map[Code]Severity{FencingOff: Critical, WatchdogBroken: Critical, SlotLostChanges: Critical, RestartPending: Warning}
@@ -25,9 +24,11 @@ type Diagnosis struct {
 }
 
 // Diagnosis returns the problem as doctor reports it.
-func (p Problem) Diagnosis() Diagnosis {
+func (p Problem) Diagnosis() Diagnosis { return p.diagnosedAs(max(p.Severity, stricter[p.Code])) }
+
+func (p Problem) diagnosedAs(s Severity) Diagnosis {
 	return Diagnosis{
-		Severity: max(p.Severity, stricter[p.Code]), Text: fmt.Sprintf("[%s] %s", p.Code, p.Finding()), Advice: p.Remedy,
+		Severity: s, Text: fmt.Sprintf("[%s] %s", p.Code, p.Finding()), Advice: p.Remedy,
 		Fault: Fault{Codes: []Code{p.Code}, Member: p.Member, Subject: p.Subject},
 	}
 }

@@ -23,9 +23,15 @@ func (a *assessor) checkRetainingSlots(r Report) {
 			r.Member != a.Leader && slices.ContainsFunc(a.leader.Retaining, same) {
 			continue
 		}
-		a.addAbout(s.Name, SlotRetainsWAL, Warning, r.Member,
-			fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, r.Member, events.Size(s.Retains)),
-			"its consumer is down, or doesn't keep up", "Find what holds up the consumer. max_slot_wal_keep_size limits what a slot retains.")
+		a.record(s.retaining(r.Member))
+	}
+}
+
+func (s UnreadSlot) retaining(member events.NodeName) Problem {
+	return Problem{
+		Code: SlotRetainsWAL, Severity: Warning, Member: member, Subject: s.Name, Cause: "its consumer is down, or doesn't keep up",
+		Title:  fmt.Sprintf("The slot %s on %s retains %s of WAL.", s.Name, member, events.Size(s.Retains)),
+		Remedy: "Find what holds up the consumer. max_slot_wal_keep_size limits what a slot retains.",
 	}
 }
 
@@ -72,8 +78,9 @@ type SlotFacts struct {
 // that much anyway.
 func (s Server) DiagnoseSlot(f SlotFacts) (Diagnosis, bool) {
 	slot := fmt.Sprintf("slot %s on %s", f.Name, f.Member)
+	d := UnreadSlot{f.Name, f.Kept}.retaining(f.Member).Diagnosis()
 	// The fault has no member: a standby's copy of a slot follows the leader's, so one finding does for all.
-	d := Diagnosis{Severity: Warning, Advice: f.Release, Fault: Fault{Codes: []Code{SlotUnread, SlotRetainsWAL}, Subject: f.Name}}
+	d.Fault = Fault{Codes: []Code{SlotUnread, SlotRetainsWAL}, Subject: f.Name}
 	if slices.ContainsFunc(f.Disks, func(disk HostDisk) bool { return disk.WAL && disk.Err == nil && f.Kept > disk.Free }) {
 		d.Severity = Critical
 	}
@@ -83,10 +90,8 @@ func (s Server) DiagnoseSlot(f SlotFacts) (Diagnosis, bool) {
 		return Diagnosis{Severity: Warning, Text: slot + " has lost the WAL that its reader needs",
 			Advice: "set its reader up again (a member: `regent reinit`), and consider a higher max_slot_wal_keep_size"}, true
 	case retains && f.Active:
-		d.Text = fmt.Sprintf("%s retains %s of WAL: its reader doesn't keep up", slot, events.Size(f.Kept))
-		d.Advice = "find what slows the reader; max_slot_wal_keep_size bounds what is kept"
 	case retains:
-		d.Text = fmt.Sprintf("%s retains %s of WAL, and nobody reads it", slot, events.Size(f.Kept))
+		d.Advice = f.Release
 	case f.Age > s.Number("autovacuum_freeze_max_age"):
 		d = Diagnosis{Severity: Warning, Text: fmt.Sprintf("%s has held vacuum back for %d transactions", slot, f.Age), Advice: f.Release}
 	default:

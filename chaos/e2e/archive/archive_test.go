@@ -150,7 +150,7 @@ func TestAHangingArchiveKeepsNoMemberOut(t *testing.T) {
 	a.mustRegent("reinit", "demo", former.Name(), "--force", "--wait")
 	a.Whole()
 	a.lacksAll(backlog...)
-	a.doctorSays("archiving .*WAL files on " + former.Name())
+	a.doctorSays("archiving .*Archiving is late on " + former.Name())
 	a.open(former)
 	a.gets(backlog...)
 	a.settles()

@@ -2,7 +2,6 @@ package doctor
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -74,26 +73,18 @@ func (e *exam) membership() string {
 	return string(e.view.Leader.Name) + " leads, and all others follow"
 }
 
-// poolers adds what the sidecars report to the leader, unless the assessment has it. That lacks trouble that has just
-// begun, and what an older leader knows.
+// poolers names those that have no problem in the assessment.
 func (e *exam) poolers() string {
-	i := slices.IndexFunc(e.members, func(m *member) bool { return m.Name == e.view.Leader.Name && m.agentErr == nil })
-	if i < 0 {
+	if !slices.ContainsFunc(e.members, func(m *member) bool { return m.Name == e.view.Leader.Name && m.agentErr == nil }) {
 		e.say(Note, "not checked: no leader can be asked").then("see the check members")
 		return ""
 	}
-	all := e.members[i].agent.Regent.Poolers
-	for _, name := range slices.Sorted(maps.Keys(all)) {
-		switch {
-		case slices.Contains(e.verdict.Poolers, health.PoolerState{Name: name}):
-		case all[name] == "ok":
-			e.say(OK, "%s follows the primary", health.PoolerTitle(name))
-		default:
-			e.say(Warning, "PgBouncer %s may not follow a change of the primary: %s",
-				name, all[name]).then("see its log, and that of Regent on its host")
+	for _, p := range e.verdict.Poolers {
+		if p.Follows {
+			e.say(OK, "%s follows the primary", health.PoolerTitle(p.Name))
 		}
 	}
-	return "no PgBouncer or router is known to the leader"
+	return "no PgBouncer or router is known to the members"
 }
 
 func (e *exam) storeHealth() string {

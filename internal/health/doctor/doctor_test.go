@@ -183,8 +183,8 @@ var troubles = []struct {
 	{"members", Critical, "stopped for regent restore. Cause: pg2 makes the new data", func(w fixture) {
 		w.change = cutover.Change{Kind: cutover.Restore, Phase: cutover.Building, Primary: "pg2"}
 	}},
-	{"poolers", Warning, "app:6432 may not follow a change of the primary: no console", func(w fixture) {
-		w.members[0].agent.Regent.Poolers = map[string]string{"app:6432": "no console", "web:6432": "ok"}
+	{"poolers", Warning, "app:6432 may not follow a change of the primary", func(w fixture) {
+		w.reports[0].Poolers.Known = []health.Pooler{{Name: "app:6432", Connected: true, Trouble: "no console", For: time.Minute}}
 	}},
 	{"poolers", Note, "not checked", func(w fixture) { w.members[0].agentErr = errNoAnswer }},
 	{"parameters", Critical, "synchronous_commit is local on pg2", set(1, "synchronous_commit", "local")},
@@ -234,13 +234,13 @@ var troubles = []struct {
 	{"archiving", Critical, "fails on pg1", func(w fixture) {
 		w.reports[0].Partial, w.server().Failing, w.server().Waiting = true, "0001", 3
 	}},
-	{"archiving", Note, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 2 }},
-	{"archiving", Warning, "12 WAL files on pg1 wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
-	{"archiving", Critical, "fails on pg1 at 0001", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 1 }},
+	{"archiving", Note, "pg1. Cause: 12 files wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 2 }},
+	{"archiving", Warning, "pg1. Cause: 12 files wait", func(w fixture) { w.server().Waiting, w.server().Oldest = 12, 24 }},
+	{"archiving", Critical, "fails on pg1. Cause: archive 0001", func(w fixture) { w.server().Failing, w.server().Waiting = "0001", 1 }},
 	{"slots", Warning, "doesn't keep up", withSlot(health.ServerSlot{Name: "cdc", Active: true, Kept: 2 << 30})},
-	{"slots", Critical, "nobody reads it", withSlot(health.ServerSlot{Name: "cdc", Kept: 60 << 30})},
+	{"slots", Critical, "retains 60.0 GB", withSlot(health.ServerSlot{Name: "cdc", Kept: 60 << 30})},
 	{"disks", Critical, "4.0 GB of 100.0 GB", func(w fixture) { w.host.disks[0].Free = 4 << 30 }},
-	{"archiving", Warning, "2 WAL files on pg2 wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
+	{"archiving", Warning, "pg2. Cause: 2 files wait", func(w fixture) { w.members[1].Archive = events.Archiving{Waiting: 2, Since: 1} }},
 	{"archiving", OK, "only after --open", func(w fixture) {
 		w.change, w.server().Waiting = cutover.Change{Phase: cutover.Serving, Hold: true}, 12
 	}},
