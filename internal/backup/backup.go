@@ -13,6 +13,7 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/pgregent/regent/fsm/cutover"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
@@ -167,7 +168,7 @@ func (j *job) awaitCluster(ctx context.Context) error {
 			j.app.Printf("Waiting for the cluster: %s\n", why)
 			said = why
 		}
-		if session.Wait(ctx, j.poll) != nil {
+		if routines.Wait(ctx, j.poll) != nil {
 			return session.ErrAborted
 		}
 		_ = j.load() // the file may be corrected meanwhile; while it is invalid, the former content applies

@@ -13,8 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-
-	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -110,7 +109,7 @@ func (j *job) lock(ctx context.Context) (unlock func(), err error) {
 			if first {
 				j.app.Println("Waiting for another backup on this host to end.")
 			}
-			if err = session.Wait(ctx, j.poll); err == nil {
+			if err = routines.Wait(ctx, j.poll); err == nil {
 				continue
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
@@ -76,7 +77,7 @@ func (j *job) publish(ctx context.Context, r health.BackupRecord) error {
 			defer cancel()
 			return backups.Publish(ctx, s.Store, c.Stored, r)
 		})
-		if err == nil || session.Wait(ctx, j.poll) != nil {
+		if err == nil || routines.Wait(ctx, j.poll) != nil {
 			return err
 		}
 	}

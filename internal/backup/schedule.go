@@ -8,7 +8,7 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/base/routines"
 )
 
 // These are the pauses of --schedule.
@@ -37,7 +37,7 @@ func ParseSchedule(text string) (cron.Schedule, error) {
 // keepSchedule makes the backups that are due, until ctx ends. It goes by the record and not by a timer, so that a new
 // primary makes up for a backup that a failover has prevented.
 func (j *job) keepSchedule(ctx context.Context) {
-	for pause, retry, said := time.Duration(0), duePoll, ""; session.Wait(ctx, pause) == nil; {
+	for pause, retry, said := time.Duration(0), duePoll, ""; routines.Wait(ctx, pause) == nil; {
 		status, primary, due, err := j.scheduled(ctx)
 		pause = duePoll
 		if err != nil {

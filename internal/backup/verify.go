@@ -150,7 +150,7 @@ func (j *job) claim(ctx context.Context) (whyNot string, err error) {
 		return string(j.config.Name) + " is the primary. Backups are verified on a standby.", err
 	}
 	if last, _ := j.known(c).Verifications.Of(c.ClusterView); last.Cause != "" && last.Member == j.config.Name && len(c.Members) > 2 {
-		if err := session.Wait(ctx, yieldPolls*j.poll); err != nil { // the fault may be this host's
+		if err := routines.Wait(ctx, yieldPolls*j.poll); err != nil { // the fault may be this host's
 			return "", err
 		}
 	}
@@ -165,7 +165,7 @@ func (j *job) claim(ctx context.Context) (whyNot string, err error) {
 			own := health.Claim{Began: time.Now().UTC(), Member: j.config.Name}
 			return backups.Publish(ctx, s.Store, c.Stored, health.BackupRecord{Verifying: own}) // it fails if the view is outdated
 		})
-		if err == nil || session.Wait(ctx, j.poll) != nil {
+		if err == nil || routines.Wait(ctx, j.poll) != nil {
 			return whyNot, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pgpass"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -106,7 +107,7 @@ func (j *job) connectCluster(ctx context.Context) (err error) {
 func (j *job) awaitCluster(ctx context.Context, limit time.Duration) error {
 	for end := time.Now().Add(limit); ; {
 		err := j.connectCluster(ctx)
-		if err == nil || time.Now().After(end) || session.Wait(ctx, 500*time.Millisecond) != nil {
+		if err == nil || time.Now().After(end) || routines.Wait(ctx, 500*time.Millisecond) != nil {
 			return err
 		}
 	}

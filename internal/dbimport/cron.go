@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -142,7 +143,7 @@ func (j *job) checkScheduler(ctx context.Context) error {
 		if len(down) == 0 {
 			return err
 		}
-		if err := session.Wait(ctx, 10*tick); err != nil {
+		if err := routines.Wait(ctx, 10*tick); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -64,7 +65,7 @@ func (j *job) awaitStandby(ctx context.Context) error {
 	lsn, err := j.admin.value(ctx, `SELECT pg_current_wal_flush_lsn()`)
 	ctx, cancel := context.WithTimeout(ctx, j.Timeout)
 	defer cancel()
-	for has := ""; err == nil; err = session.Wait(ctx, tick) {
+	for has := ""; err == nil; err = routines.Wait(ctx, tick) {
 		has, err = j.admin.value(ctx, `SELECT count(*) = 0 OR bool_or(flush_lsn >= `+literal(lsn)+`) FROM pg_stat_replication
 			WHERE application_name = ANY (`+literals(j.memberNames())+`)`)
 		if err != nil || has == "t" {
@@ -130,7 +131,7 @@ func (j *job) evicting(ctx context.Context, statements string, databases ...stri
 	defer stop()
 	ended.Go(func() {
 		end := `SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datid || datname = ANY (` + literal(which) + `) AND NOT ` + isScheduler
-		for other.exec(ending, end) == nil && session.Wait(ending, tick) == nil {
+		for other.exec(ending, end) == nil && routines.Wait(ending, tick) == nil {
 		}
 	})
 	return j.admin.exec(ctx, statements)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -87,7 +88,7 @@ func (j *job) catchUp(ctx context.Context) error {
 		if wanted == "" || before.pending > 0 {
 			wanted = now
 		}
-		if err := session.Wait(ctx, min(tick+time.Since(began)/50, time.Second)); err != nil {
+		if err := routines.Wait(ctx, min(tick+time.Since(began)/50, time.Second)); err != nil {
 			return err
 		}
 		l, err := j.look(ctx, wanted, now)
@@ -173,7 +174,7 @@ func (j *job) drainWithin(limit time.Duration) func(context.Context) error {
 			if err != nil || len(reached) > 0 {
 				return err
 			}
-			if err := session.Wait(ctx, min(time.Millisecond+time.Since(began)/4, tick)); err != nil {
+			if err := routines.Wait(ctx, min(time.Millisecond+time.Since(began)/4, tick)); err != nil {
 				return errors.Join(errBehind, err)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -111,7 +112,7 @@ func (j *job) shut(ctx context.Context) error {
 		case time.Since(began) > 5*time.Second:
 			return stillConnected(left)
 		}
-		if err := session.Wait(ctx, tick); err != nil {
+		if err := routines.Wait(ctx, tick); err != nil {
 			return err
 		}
 	}
@@ -146,7 +147,7 @@ func (j *job) reopen(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		if time.Since(began) > tidyWithin/2 || session.Wait(ctx, time.Second) != nil {
+		if time.Since(began) > tidyWithin/2 || routines.Wait(ctx, time.Second) != nil {
 			return session.Fail("THE SOURCE MAY STILL BE CLOSED: %v\nRun this command again, or run this in the source's database %s:\n  %s",
 				err, j.from.sideDatabase, j.rec.Before.statements(j.from.database()))
 		}
@@ -189,7 +190,7 @@ func (j *job) endSessions(ctx context.Context, condition string) error {
 		if err != nil || len(left) == 0 {
 			return err
 		}
-		if err := session.Wait(ctx, tick); err != nil {
+		if err := routines.Wait(ctx, tick); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -229,7 +230,7 @@ func (j *job) align(ctx context.Context, w worker, t table, begin, mode string) 
 		if code(err) != "55P03" && code(err) != "40P01" && !errors.Is(err, errBehind) {
 			return err == nil, err
 		}
-		if err := errors.Join(w.end(ctx, "ROLLBACK"), session.Wait(ctx, holdWithin)); err != nil {
+		if err := errors.Join(w.end(ctx, "ROLLBACK"), routines.Wait(ctx, holdWithin)); err != nil {
 			return false, err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -49,7 +50,7 @@ func archiveNow(ctx context.Context, a *session.App, cluster string, wait bool) 
 	defer cancel()
 	for {
 		r, err := conn.Run(ctx, "SELECT 1 FROM pg_ls_archive_statusdir() WHERE name = "+pgconf.QuoteLiteral(segment+".ready"))
-		if err != nil || len(r.Rows) == 0 || session.Wait(ctx, 50*time.Millisecond) != nil {
+		if err != nil || len(r.Rows) == 0 || routines.Wait(ctx, 50*time.Millisecond) != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 	}

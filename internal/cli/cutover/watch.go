@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/backup"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/explain/story"
 )
@@ -29,7 +30,7 @@ func pollUntil(ctx context.Context, s *session.Session, done func(session.Cluste
 		} else if errors.Is(err, dcs.ErrBroken) || time.Since(heard) > time.Minute {
 			return err
 		}
-		if err := session.Wait(ctx, 100*time.Millisecond); err != nil {
+		if err := routines.Wait(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health/activity"
@@ -163,7 +164,7 @@ func (t *top) look(ctx context.Context, within time.Duration) (s activity.Summar
 		if time.Until(end) < pause {
 			return t.summary(ctx, ages), nil
 		}
-		err = session.Wait(ctx, pause)
+		err = routines.Wait(ctx, pause)
 	}
 	_ = t.conn.PG().Conn().Close() // a proper end would wait for a server that may be gone
 	t.conn = nil

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode"
 
 	"github.com/charmbracelet/x/ansi"
 
+	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health/activity"
 )
 
@@ -54,19 +54,7 @@ func topScreen(s activity.Summary, columns, rows int) string {
 }
 
 // visible makes users' text one line, in which nothing acts on a terminal or hides other text.
-func visible(text string) string { return escaped(strings.Join(strings.Fields(text), " ")) }
-
-func escaped(text string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if unicode.IsGraphic(r) {
-			b.WriteRune(r)
-		} else {
-			b.WriteString(strings.Trim(strconv.QuoteRuneToASCII(r), "'"))
-		}
-	}
-	return b.String()
-}
+func visible(text string) string { return session.Printable(strings.Join(strings.Fields(text), " ")) }
 
 func headLines(s activity.Summary) []string {
 	var clients, waits []string
@@ -183,7 +171,7 @@ func causeLines(causes []activity.Cause, columns int, breaks bool) []string {
 		return lines
 	}
 	line := " "
-	for word := range strings.SplitSeq(escaped(command), " ") {
+	for word := range strings.SplitSeq(session.Printable(strings.ReplaceAll(command, "\n", "?")), " ") {
 		if breaks && line != " " && len(line)+len(word)+3 > columns {
 			lines, line = append(lines, line+` \`), word
 		} else {

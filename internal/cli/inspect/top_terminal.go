@@ -9,7 +9,7 @@ import (
 
 	tea "charm.land/bubbletea/v2"
 
-	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health/activity"
 )
@@ -38,7 +38,7 @@ func (t *top) refresh(ctx context.Context, first activity.Summary) error {
 				program.Quit()
 				return
 			}
-			_ = session.Wait(looking, nextLook) // the loop checks the context
+			_ = routines.Wait(looking, nextLook) // the loop checks the context
 		}
 	})
 	last, err := program.Run()

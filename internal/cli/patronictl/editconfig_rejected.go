@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/health"
@@ -32,7 +33,7 @@ func warnOfRejections(ctx context.Context, s *session.Session, before session.Cl
 	ctx = s.ToCluster(ctx)
 	reports := survey.Ask(ctx, client, before.Members)
 	for until := time.Now().Add(appliedWithin); slices.ContainsFunc(reports, applying) && time.Now().Before(until); {
-		if session.Wait(ctx, 100*time.Millisecond) != nil {
+		if routines.Wait(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 		for i, r := range reports {

@@ -12,6 +12,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 )
@@ -133,7 +134,7 @@ func repeat(ctx context.Context, a *session.App, o listOptions, look func() erro
 		if err := look(); err != nil {
 			return err
 		}
-		if err := session.Wait(ctx, o.pause()); err != nil {
+		if err := routines.Wait(ctx, o.pause()); err != nil {
 			return session.ErrAborted
 		}
 	}

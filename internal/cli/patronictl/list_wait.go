@@ -14,6 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/client/survey"
@@ -63,11 +64,11 @@ func (l *listing) show(ctx context.Context) error {
 		}
 	})
 	var said *hearsay
-	if session.Wait(pending, askMembersAfter) == nil && !l.app.AsPatronictl() {
+	if routines.Wait(pending, askMembersAfter) == nil && !l.app.AsPatronictl() {
 		said = l.askMembers(ctx, stale.Load())
 	}
 	slow := said != nil && said.heardStoreSince(began)
-	if said != nil && !slow && session.Wait(pending, storeWait-time.Since(began)) == nil && pending.Err() == nil &&
+	if said != nil && !slow && routines.Wait(pending, storeWait-time.Since(began)) == nil && pending.Err() == nil &&
 		(l.options.format == "pretty" || stale.Load() != nil || said.storeFails()) { // a script can't be told that the store is in doubt
 		stop()
 		return l.showHearsay(said, stale.Load() != nil, nil)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 )
@@ -130,7 +131,7 @@ func awaitMaintenance(
 			s.App.NoteFailure()
 			return nil
 		}
-		if err := session.Wait(ctx, 100*time.Millisecond); err != nil {
+		if err := routines.Wait(ctx, 100*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
@@ -96,7 +97,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 			s.App.Println("Waiting for reinitialize to complete on: " + names)
 			shown = names
 		}
-		if err := session.Wait(ctx, time.Second); err != nil {
+		if err := routines.Wait(ctx, time.Second); err != nil {
 			return err
 		}
 		var rest []session.Member

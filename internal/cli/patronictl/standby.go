@@ -15,6 +15,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/pyfmt"
 	"github.com/pgregent/regent/internal/base/pyjson"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 )
@@ -201,7 +202,7 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 			return session.Fail("The %s has not ended after %d seconds, and goes on; `regent why` on the leader says what it waits for",
 				t.noun, t.seconds)
 		}
-		if err := session.Wait(ctx, every); err != nil {
+		if err := routines.Wait(ctx, every); err != nil {
 			return err
 		}
 	}

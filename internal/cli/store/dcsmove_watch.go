@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 )
 
@@ -61,7 +62,7 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 			return session.Fail("The move continues without this command. It waits for: %s\nRun the command again to watch it, or --abort",
 				strings.Join(waits, ", "))
 		}
-		if err := session.Wait(ctx, 200*time.Millisecond); err != nil {
+		if err := routines.Wait(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
 )
@@ -165,7 +166,7 @@ func (r *roll) retry(ctx context.Context, waitLimit time.Duration, try func() (o
 			r.App.Println("Waiting: " + open)
 			tellAfter *= 2
 		}
-		if err := session.Wait(ctx, min(max(pollInterval, waited/10), time.Second)); err != nil {
+		if err := routines.Wait(ctx, min(max(pollInterval, waited/10), time.Second)); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/explain/story"
 )
@@ -102,7 +103,7 @@ func (s *Session) PostAndWatch(
 	defer watching.Wait()
 	defer cancel(nil)
 	watching.Go(func() {
-		for to.Regent != "" && Wait(ctx, ProgressEvery) == nil {
+		for to.Regent != "" && routines.Wait(ctx, ProgressEvery) == nil {
 			if line := doingOf(s.StatusOf(ctx, caller, to, ProgressEvery)); line != "" {
 				unanswered.Reset(timeout)
 				_, _ = fmt.Fprintf(s.App.Env.Err, "%s: %s\n", to.Name, line) // there is nowhere else to say it

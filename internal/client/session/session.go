@@ -152,7 +152,7 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 	defer func() { stop(); hurry() }()
 	store := s.Store // View may follow a migration
 	copying.Go(func() {
-		_ = Wait(waiting, copyAfter)
+		_ = routines.Wait(waiting, copyAfter)
 		if reading.Err() != nil {
 			return
 		}
@@ -203,14 +203,6 @@ func (s *Session) Follow(ctx context.Context, c *Cluster) bool {
 	s.Close()
 	s.Store, *c = store, ReadCluster(s.Name, v)
 	return true
-}
-
-// Wait returns after d, or earlier with the error of ctx.
-func Wait(ctx context.Context, d time.Duration) error {
-	if routines.Pause(ctx, d) {
-		return nil
-	}
-	return ctx.Err()
 }
 
 // DrawHex returns the given number of random bytes in hexadecimal.

@@ -1,9 +1,10 @@
 package session
 
 import (
-	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/charmbracelet/x/ansi"
 )
 
 // Table prints rows in patronictl's layout. If any cell has several lines, a rule follows every row, to show where it
@@ -32,7 +33,7 @@ func (t Table) String() string {
 	for _, row := range cells {
 		for col, cell := range row {
 			for _, line := range cell {
-				widths[col] = max(widths[col], columns(line))
+				widths[col] = max(widths[col], ansi.StringWidth(line))
 			}
 		}
 	}
@@ -62,7 +63,7 @@ func (t Table) writeRow(b *strings.Builder, row [][]string, widths []int) {
 			if line < len(cell) {
 				text = cell[line]
 			}
-			pad := strings.Repeat(" ", widths[col]-columns(text))
+			pad := strings.Repeat(" ", widths[col]-ansi.StringWidth(text))
 			if t.Right[col] {
 				b.WriteString("| " + pad + text + " ")
 			} else {
@@ -87,56 +88,15 @@ func overlay(rule, title string) string {
 	if title == "" {
 		return rule
 	}
-	var b strings.Builder
-	width := 0
-	for _, r := range " " + Printable(title) + " " {
-		w := runeColumns(r)
-		if width+w > len(rule)-2 {
-			break
-		}
-		b.WriteRune(r)
-		width += w
-	}
-	return rule[:1] + b.String() + rule[1+width:]
+	title = ansi.Truncate(" "+Printable(title)+" ", len(rule)-2, "")
+	return rule[:1] + title + rule[1+ansi.StringWidth(title):]
 }
 
-// columns is how many columns of a terminal a text takes.
-func columns(s string) int {
-	n := 0
-	for _, r := range s {
-		n += runeColumns(r)
-	}
-	return n
-}
-
-// wide are the letters that take two columns: East Asian scripts and pictures.
-func wide() []unicode.Range32 {
-	return []unicode.Range32{
-		{Lo: 0x1100, Hi: 0x115f}, {Lo: 0x2e80, Hi: 0x303e}, {Lo: 0x3041, Hi: 0x33ff}, {Lo: 0x3400, Hi: 0x4dbf},
-		{Lo: 0x4e00, Hi: 0x9fff}, {Lo: 0xa000, Hi: 0xa4cf}, {Lo: 0xac00, Hi: 0xd7a3}, {Lo: 0xf900, Hi: 0xfaff},
-		{Lo: 0xfe30, Hi: 0xfe6f}, {Lo: 0xff00, Hi: 0xff60}, {Lo: 0xffe0, Hi: 0xffe6}, {Lo: 0x1f300, Hi: 0x1f64f},
-		{Lo: 0x1f900, Hi: 0x1f9ff}, {Lo: 0x20000, Hi: 0x3fffd},
-	}
-}
-
-func runeColumns(r rune) int {
-	switch {
-	case r < 0x300:
-		return 1
-	case unicode.In(r, unicode.Mn, unicode.Me, unicode.Cf):
-		return 0
-	case slices.ContainsFunc(wide(), func(x unicode.Range32) bool { return rune(x.Lo) <= r && r <= rune(x.Hi) }):
-		return 2
-	default:
-		return 1
-	}
-}
-
-// Printable replaces control characters other than line breaks. Names and tags come from the store, and must not be
-// able to control the terminal.
+// Printable replaces control characters other than line breaks, and those that reorder the text after them. Names, tags and
+// statements come from others, and must not be able to control the terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if r != '\n' && unicode.IsControl(r) {
+		if r != '\n' && unicode.IsControl(r) || r >= '\u202a' && unicode.Is(unicode.Bidi_Control, r) {
 			return '?'
 		}
 		return r

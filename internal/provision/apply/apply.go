@@ -366,7 +366,8 @@ func (r *run) conclude(ctx context.Context) error {
 			c.look(ctx)
 		}
 		for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Runs }) {
-			c.unknown = errors.Join(c.unknown, fmt.Errorf("PostgreSQL on %s runs, but cannot be asked: %s", h.Name, printable(h.server.Down)))
+			c.unknown = errors.Join(c.unknown,
+				fmt.Errorf("PostgreSQL on %s runs, but cannot be asked: %s", h.Name, session.Printable(h.server.Down)))
 		}
 		const alone = "synchronous mode is on and a standby streams, but commits wait for no standby. `regent list` says why"
 		switch {

@@ -16,7 +16,7 @@ func (r *run) summarize() (hasWork bool) {
 	var steps, warnings []string
 	for _, c := range r.clusters {
 		for _, g := range grouped(c.hosts, func(h *host) []string { return []string{strings.Join(h.Changes, "\n  ")} }) {
-			r.app.Printf("\nChanges on %s:\n  %s\n", join(g.hosts), printable(g.text))
+			r.app.Printf("\nChanges on %s:\n  %s\n", join(g.hosts), session.Printable(g.text))
 			hasWork = true
 		}
 		hasWork = r.showSettings(c) || hasWork
@@ -24,7 +24,7 @@ func (r *run) summarize() (hasWork bool) {
 	}
 	steps, warnings = slices.Concat(steps, r.rotationSteps(), r.patchSteps()), append(warnings, r.rotationWarnings()...)
 	if len(steps) > 0 {
-		r.app.Printf("\nSteps for the cluster:\n  %s\n", printable(strings.Join(steps, "\n  ")))
+		r.app.Printf("\nSteps for the cluster:\n  %s\n", session.Printable(strings.Join(steps, "\n  ")))
 	}
 	if hasWork = hasWork || len(steps) > 0; hasWork || len(warnings) > 0 {
 		r.app.Println("")
@@ -48,7 +48,7 @@ func (r *run) showSettings(c *cluster) (shown bool) {
 		{lines, "Changes of the dynamic configuration, for all members of " + c.name},
 	} {
 		if len(section.lines) > 0 {
-			r.app.Printf("\n%s:\n  %s\n", section.text, printable(strings.Join(section.lines, "\n  ")))
+			r.app.Printf("\n%s:\n  %s\n", section.text, session.Printable(strings.Join(section.lines, "\n  ")))
 			shown = true
 		}
 	}
@@ -59,7 +59,7 @@ func (r *run) showSettings(c *cluster) (shown bool) {
 func (r *run) showCluster(c *cluster) bool {
 	shown := r.showSettings(c)
 	for _, step := range c.catalog.Steps {
-		r.app.Println(printable(step))
+		r.app.Println(session.Printable(step))
 	}
 	return shown || len(c.catalog.Steps) > 0
 }
@@ -73,16 +73,8 @@ func (c *cluster) passwordSteps() []string {
 
 func (r *run) warn(texts ...string) {
 	for _, text := range texts {
-		r.app.Errorf("Warning: %s\n", printable(text))
+		r.app.Errorf("Warning: %s\n", session.Printable(text))
 	}
-}
-
-func printable(text string) string {
-	lines := strings.Split(text, "\n")
-	for i, line := range lines {
-		lines[i] = session.Printable(line)
-	}
-	return strings.Join(lines, "\n")
 }
 
 type group struct {

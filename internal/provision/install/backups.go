@@ -13,6 +13,7 @@ import (
 
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
@@ -294,7 +295,7 @@ func (w *watch) seeBackups(ctx context.Context, wait bool) error {
 			return fmt.Errorf("the member runs, but the cluster has no backup: %s\nOn the primary's host, see `journalctl -u 'regent-backup*'`, "+
 				"and run `regent backup`", cmp.Or(session.Printable(record.Failed.Cause), "none has ended within "+firstBackupWait.String()))
 		}
-		if err := session.Wait(ctx, pollEvery); err != nil {
+		if err := routines.Wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
@@ -317,7 +318,7 @@ func (w *watch) seeBackups(ctx context.Context, wait bool) error {
 			return fmt.Errorf("the member runs, but %s lacks the backup that %s has made. All members must have the same share mounted there. "+
 				"Until they do, WAL and backups are lost with that host", w.Cluster.Backups.To, record.Good.Member)
 		}
-		if err := session.Wait(ctx, time.Second); err != nil {
+		if err := routines.Wait(ctx, time.Second); err != nil {
 			return err
 		}
 	}

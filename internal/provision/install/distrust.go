@@ -19,6 +19,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
@@ -81,7 +82,7 @@ func (j *join) endDistrusted(ctx context.Context, c *config.Config) error {
 			if err = j.endSessions(ctx, c, dropped, trusted); err == nil {
 				break
 			}
-			if time.Since(begun) > reloadWait || session.Wait(ctx, pollEvery) != nil {
+			if time.Since(begun) > reloadWait || routines.Wait(ctx, pollEvery) != nil {
 				return j.withLog(ctx, fmt.Errorf("end the sessions of the former authority: %w", err))
 			}
 		}

@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/nolink"
@@ -142,7 +143,7 @@ func lockHost(ctx context.Context) (io.Closer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
-		if session.Wait(ctx, pollEvery) != nil {
+		if routines.Wait(ctx, pollEvery) != nil {
 			return nil, errors.Join(errors.New("another `regent join` is running on this host"), file.Close())
 		}
 	}

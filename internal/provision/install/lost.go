@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -102,7 +103,7 @@ func (j *join) growth(ctx context.Context, pgbackrest func(args ...string) (stri
 	if err == nil && left > 0 {
 		j.app.Printf("The last WAL was archived just now. Waiting %s, to see whether more follows.\n", left.Round(time.Second))
 	}
-	for end := time.Now().Add(left); err == nil; err = session.Wait(ctx, 5*time.Second) {
+	for end := time.Now().Add(left); err == nil; err = routines.Wait(ctx, 5*time.Second) {
 		var now repository
 		over := !time.Now().Before(end)
 		if listed, err = pgbackrest("info"); err == nil {

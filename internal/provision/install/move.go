@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -140,7 +140,7 @@ func BackUpMoved(ctx context.Context) (string, error) {
 // it makes no backups.
 func EndMove(ctx context.Context, label string) error {
 	j, err := installedMember()
-	for begun := time.Now(); err == nil; err = session.Wait(ctx, time.Second) {
+	for begun := time.Now(); err == nil; err = routines.Wait(ctx, time.Second) {
 		switch r, err := j.askRepository(ctx, "--repo=1"); {
 		case err != nil:
 			return err

@@ -13,6 +13,7 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
@@ -72,7 +73,7 @@ func (w *watch) await(ctx context.Context) (ready bool, err error) {
 		case p.endsWith(trouble, time.Now()):
 			return false, j.withLog(ctx, trouble)
 		}
-		if err := session.Wait(ctx, pollEvery); err != nil {
+		if err := routines.Wait(ctx, pollEvery); err != nil {
 			j.app.Errorf("\nThe agent goes on. To watch it again, repeat the command.\n")
 			return false, err
 		}
@@ -249,7 +250,7 @@ func (w *watch) vote(ctx context.Context) error {
 			return fmt.Errorf("%s runs, but has no vote in the embedded store: %w\n"+
 				"If it replaces a lost host of that name, run `regent raft member remove %[1]s` on a member, and repeat the command", w.For, err)
 		}
-		if err := session.Wait(ctx, pollEvery); err != nil {
+		if err := routines.Wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/render"
 	"github.com/pgregent/regent/internal/provision/spec"
@@ -52,7 +52,7 @@ func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
 		case time.Since(begun) > reloadWait:
 			return j.withLog(ctx, err)
 		}
-		if err := session.Wait(ctx, pollEvery); err != nil {
+		if err := routines.Wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
@@ -80,7 +80,7 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
 			j.app.Errorf("Warning: %v. See `regent doctor`.\n", errors.Join(errors.New("the rules of pg_hba were not checked"), err))
 			return nil
 		}
-		if err := session.Wait(ctx, pollEvery); err != nil {
+		if err := routines.Wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
