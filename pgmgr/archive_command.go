@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgregent/regent/internal/base/drain"
+	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/pgproc"
@@ -46,7 +46,7 @@ func (w walCommand) run(ctx context.Context) error {
 		mask = 0o027
 	}
 	out := &pgproc.Tail{Max: outputKept}
-	pipe, err := drain.To(out)
+	pipe, err := child.DrainTo(out)
 	if err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func arrows() []arrow {
 			may: []string{
 				"std", "foreign", "events", "internal/base/atomicfile", "internal/base/dial", "internal/base/mono", "internal/base/tlsconf",
 				"internal/base/formerprimary", "internal/base/pgclient", "internal/base/pgpass", "internal/base/routines", "fsm/choice", "pgmgr/...",
-				"internal/base/backrest", "internal/base/dirsocket", "internal/base/drain",
+				"internal/base/backrest", "internal/base/dirsocket", "internal/base/child",
 			},
 			reason: "pgmgr carries out verbs on one PostgreSQL; it knows neither the store nor the machine that asks for them",
 		},
@@ -196,7 +196,7 @@ func arrows() []arrow {
 			reason: "looplab is arbiter and drawing of the one machine in fsm, with its traps fenced in there (ADR 0003)",
 		},
 		{
-			who: []string{"..."}, except: []string{"dcs/kubernetes/internal/api"}, never: []string{"k8s.io/..."},
+			who: []string{"..."}, except: []string{"dcs/kubernetes"}, never: []string{"k8s.io/..."},
 			reason: "client-go only logs in; each further package of it costs every agent memory (ADR 0042)",
 		},
 		{

@@ -1,9 +1,11 @@
 package consul
 
-import "github.com/pgregent/regent/dcs/advice"
+import (
+	"github.com/pgregent/regent/dcs"
+)
 
 // book is the advice for Consul's errors and timeouts.
-var book = advice.Book{Section: "consul", Scheme: "consul.scheme", Own: []advice.Case{
+var book = dcs.AdviceBook{Section: "consul", Scheme: "consul.scheme", Own: []dcs.Advice{
 	{Texts: []string{"No cluster leader"},
 		Do: "Consul needs a majority of its servers: start the others; `consul operator raft list-peers` shows who leads"},
 	{Texts: []string{"No known Consul servers", "No path to datacenter"},

@@ -1,9 +1,11 @@
 package etcd3
 
-import "github.com/pgregent/regent/dcs/advice"
+import (
+	"github.com/pgregent/regent/dcs"
+)
 
 // book is the advice for etcd's errors and timeouts.
-var book = advice.Book{Section: "etcd3", Scheme: "etcd3.protocol", Own: []advice.Case{
+var book = dcs.AdviceBook{Section: "etcd3", Scheme: "etcd3.protocol", Own: []dcs.Advice{
 	{Texts: []string{"etcdserver: no leader", "etcdserver: request timed out", "etcdserver: leader changed"},
 		Do: "etcd needs a majority of its servers: start the others; `etcdctl endpoint status --cluster` shows who leads"},
 	{Texts: []string{"invalid user ID or password"}, Do: "correct etcd3.username and etcd3.password, and reload"},

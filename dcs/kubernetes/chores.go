@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -92,7 +91,7 @@ func (s *Store) doChores() {
 	run := func(do func(context.Context) error) {
 		ctx, cancel := context.WithTimeout(s.life, max(choreTimeout, s.requests(10)))
 		defer cancel()
-		if err := do(ctx); errors.Is(err, api.ErrForbidden) {
+		if err := do(ctx); errors.Is(err, errForbidden) {
 			if _, before := warned.LoadOrStore(err.Error(), true); !before {
 				s.cfg.Log.Warn("can't maintain the cluster's objects", "err", err)
 			}
@@ -168,7 +167,7 @@ func (s *Store) bypass() {
 		ctx, cancel := context.WithTimeout(s.life, choreTimeout)
 		err := s.server.Bypass(ctx)
 		cancel()
-		if errors.Is(err, api.ErrForbidden) {
+		if errors.Is(err, errForbidden) {
 			s.cfg.Log.Warn("kubernetes.bypass_api_service is ignored", "err", err)
 			return
 		}

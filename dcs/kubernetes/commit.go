@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -138,7 +137,7 @@ func (s *Store) contend(ctx context.Context, attempt func() error) error {
 		began := s.now()
 		err := attempt()
 		pause := mrand.N(min(s.now().Sub(began), 50*time.Millisecond) + time.Millisecond)
-		if !errors.Is(err, api.ErrConflict) || !routines.Pause(ctx, pause) {
+		if !errors.Is(err, errConflict) || !routines.Pause(ctx, pause) {
 			return err
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -23,7 +22,7 @@ const (
 
 // A mirror is the newest known list of a resource. Its watch and every whole list feed it.
 type mirror struct {
-	of      api.Selection
+	of      selection
 	changes *routines.Signal
 
 	mu   sync.Mutex // guards the rest
@@ -91,7 +90,7 @@ func (s *Store) follow(m *mirror) {
 	for s.life.Err() == nil {
 		began := s.now()
 		err := s.listAndWatch(m)
-		forbidden := errors.Is(err, api.ErrForbidden)
+		forbidden := errors.Is(err, errForbidden)
 		if forbidden && !warned {
 			s.cfg.Log.Warn("can't watch the cluster", "err", err)
 		}

@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -28,7 +27,7 @@ type change struct {
 	gone bool
 }
 
-func (c change) in(s api.Selection) bool {
+func (c change) in(s selection) bool {
 	for name, value := range s.Labels {
 		if c.Labels[name] != value {
 			return false
@@ -55,7 +54,7 @@ func (m *model) remove(resource, name string) {
 	m.record(change{resource, m.objects[[2]string{resource, name}], true})
 }
 
-func (m *model) List(ctx context.Context, s api.Selection) (layout.List, error) {
+func (m *model) List(ctx context.Context, s selection) (layout.List, error) {
 	if ctx.Err() != nil {
 		return layout.List{}, fmt.Errorf("%w: %w", dcs.ErrUnavailable, ctx.Err())
 	}
@@ -70,7 +69,7 @@ func (m *model) List(ctx context.Context, s api.Selection) (layout.List, error) 
 	return list, nil
 }
 
-func (m *model) Watch(ctx context.Context, s api.Selection, after events.Revision, changed func(layout.Object, bool)) error {
+func (m *model) Watch(ctx context.Context, s selection, after events.Revision, changed func(layout.Object, bool)) error {
 	for {
 		m.mu.Lock()
 		next, fresh := m.changes.Next(), m.log[after-1:]
@@ -99,7 +98,7 @@ func (m *model) Write(_ context.Context, resource string, p layout.Patch) (layou
 	case !exists:
 		o.Name, o.UID = p.Name, fmt.Sprint("uid-", len(m.log))
 	case p.UID == "" || p.Version != 0 && p.Version != o.Version:
-		return o, fmt.Errorf("%w: %w", dcs.ErrUnavailable, api.ErrConflict)
+		return o, fmt.Errorf("%w: %w", dcs.ErrUnavailable, errConflict)
 	case p.UID != o.UID:
 		return o, fmt.Errorf("%w: the UID is immutable", dcs.ErrBroken)
 	case !p.Labels.Changes(o.Labels) && !p.Annotations.Changes(o.Annotations) && p.Subsets == nil:

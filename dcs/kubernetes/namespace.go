@@ -5,12 +5,11 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 )
 
 // chooseNamespace decides between Namespace and OtherNamespace. If that takes requests, it returns a search too.
-func (c Config) chooseNamespace() (string, *api.Search) {
+func (c Config) chooseNamespace() (string, *namespaceSearch) {
 	if c.OtherNamespace == "" || c.OtherNamespace == c.Namespace {
 		return c.Namespace, nil
 	}
@@ -21,18 +20,18 @@ func (c Config) chooseNamespace() (string, *api.Search) {
 			return own, nil
 		}
 	}
-	search := &api.Search{
-		Other: c.OtherNamespace, Signs: []api.Selection{{Resource: "pods", Labels: c.Labels, Name: c.Pod}}, Required: c.Pod != "",
+	search := &namespaceSearch{
+		Other: c.OtherNamespace, Signs: []selection{{Resource: "pods", Labels: c.Labels, Name: c.Pod}}, Required: c.Pod != "",
 	}
 	if c.Pod == "" { // a cluster that is shut down has no pods
-		search.Signs = append(search.Signs, api.Selection{Resource: layout.Cluster{Endpoints: c.UseEndpoints}.Resource(), Labels: c.Labels})
+		search.Signs = append(search.Signs, selection{Resource: layout.Cluster{Endpoints: c.UseEndpoints}.Resource(), Labels: c.Labels})
 	}
 	return c.Namespace, search
 }
 
 // Namespace returns the namespace of the cluster's objects and pods, or "" while it is being searched for.
 func (s *Store) Namespace() string {
-	if client, is := s.server.(*api.Client); is {
+	if client, is := s.server.(*apiClient); is {
 		return client.Namespace()
 	}
 	return s.cfg.Namespace

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 )
@@ -28,8 +27,8 @@ type rival struct {
 func (s *Store) checkRival(ctx context.Context) error {
 	other := layout.Cluster{Scope: s.cluster.Scope, Endpoints: !s.cluster.Endpoints}
 	name, sent := other.Name(layout.Leader), s.now()
-	list, err := s.server.List(ctx, api.Selection{Resource: other.Resource(), Labels: s.cfg.Labels, Name: name})
-	if errors.Is(err, api.ErrForbidden) {
+	list, err := s.server.List(ctx, selection{Resource: other.Resource(), Labels: s.cfg.Labels, Name: name})
+	if errors.Is(err, errForbidden) {
 		return nil // then no member with this service account can use it
 	} else if err != nil {
 		return err

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -30,7 +29,7 @@ func (o *overloaded) drops(ctx context.Context) bool {
 	return o.on.Load() && !routines.Pause(ctx, slowRequest)
 }
 
-func (o *overloaded) List(ctx context.Context, s api.Selection) (layout.List, error) {
+func (o *overloaded) List(ctx context.Context, s selection) (layout.List, error) {
 	if o.drops(ctx) {
 		return layout.List{}, dcs.ErrUnavailable
 	}

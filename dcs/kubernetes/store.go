@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/mono"
@@ -18,8 +17,8 @@ import (
 
 // server is an api.Client, or a simulated one.
 type server interface {
-	List(ctx context.Context, s api.Selection) (layout.List, error)
-	Watch(ctx context.Context, s api.Selection, after events.Revision, changed func(o layout.Object, gone bool)) error
+	List(ctx context.Context, s selection) (layout.List, error)
+	Watch(ctx context.Context, s selection, after events.Revision, changed func(o layout.Object, gone bool)) error
 	Write(ctx context.Context, resource string, p layout.Patch) (layout.Object, error)
 	Bypass(ctx context.Context) error
 	Close()
@@ -62,10 +61,10 @@ func Open(c Config) (*Store, error) {
 	if c.Scope == "" {
 		return nil, fmt.Errorf("open Kubernetes: %w: no scope", dcs.ErrBroken)
 	}
-	var search *api.Search
+	var search *namespaceSearch
 	c.Namespace, search = c.chooseNamespace()
-	login := api.Login{Service: c.Service, AccountDir: c.AccountDir, CACert: c.CACert, Kubeconfig: c.Kubeconfig, Context: c.Context}
-	client, err := api.New(login, c.Namespace, c.RetriableCodes)
+	login := apiLogin{Service: c.Service, AccountDir: c.AccountDir, CACert: c.CACert, Kubeconfig: c.Kubeconfig, Context: c.Context}
+	client, err := newAPIClient(login, c.Namespace, c.RetriableCodes)
 	if err != nil {
 		return nil, fmt.Errorf("log in to Kubernetes: %w: %w", dcs.ErrBroken, err)
 	}
@@ -77,8 +76,8 @@ func Open(c Config) (*Store, error) {
 
 func newStore(c Config, server server, now func() events.Instant) *Store {
 	s := &Store{cfg: c, cluster: layout.Cluster{Scope: c.Scope, Endpoints: c.UseEndpoints}, server: server, now: now}
-	s.objects = &mirror{of: api.Selection{Resource: s.cluster.Resource(), Labels: c.Labels}, changes: &s.changes}
-	s.pods = &mirror{of: api.Selection{Resource: "pods", Labels: c.Labels}, changes: &s.changes}
+	s.objects = &mirror{of: selection{Resource: s.cluster.Resource(), Labels: c.Labels}, changes: &s.changes}
+	s.pods = &mirror{of: selection{Resource: "pods", Labels: c.Labels}, changes: &s.changes}
 	s.turn = make(chan struct{}, 1)
 	s.life, s.end = context.WithCancel(context.Background())
 	return s
@@ -168,7 +167,7 @@ func (s *Store) write(ctx context.Context, p layout.Patch) (layout.Object, error
 		maps.Copy(p.Annotations, s.protection(layout.Object{}))
 	}
 	o, err := s.server.Write(ctx, s.cluster.Resource(), p)
-	if p.UID == "" && errors.Is(err, api.ErrConflict) {
+	if p.UID == "" && errors.Is(err, errConflict) {
 		if err := s.adopt(ctx, p); err != nil {
 			return o, err
 		}
@@ -179,7 +178,7 @@ func (s *Store) write(ctx context.Context, p layout.Patch) (layout.Object, error
 // adopt labels an object that could not be created because it exists, such as the Endpoints of a manifest. It refuses one
 // that members with other labels use, because the two groups would not see each other.
 func (s *Store) adopt(ctx context.Context, p layout.Patch) error {
-	list, err := s.server.List(ctx, api.Selection{Resource: s.cluster.Resource(), Name: p.Name})
+	list, err := s.server.List(ctx, selection{Resource: s.cluster.Resource(), Name: p.Name})
 	o, exists := list.Items[p.Name]
 	switch {
 	case err != nil || !exists || !p.Labels.Changes(o.Labels):

@@ -13,7 +13,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/pgregent/regent/dcs"
-	"github.com/pgregent/regent/dcs/kubernetes/internal/api"
 	"github.com/pgregent/regent/dcs/kubernetes/internal/layout"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
@@ -58,7 +57,7 @@ func simulated(endpoints bool) stage {
 // served worlds share a namespace that is named after the resource.
 func served(t *testing.T, k *testcluster.APIServer, resource string) stage {
 	k.Namespace(t, resource, resource)
-	client, err := api.New(api.Login{Kubeconfig: k.Kubeconfig(t, k.Addr(), k.Token(t, resource, ""))}, resource, nil)
+	client, err := newAPIClient(apiLogin{Kubeconfig: k.Kubeconfig(t, k.Addr(), k.Token(t, resource, ""))}, resource, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -91,7 +90,7 @@ func (l *link) pass(writes bool, send func() error) error {
 	return send()
 }
 
-func (l *link) List(ctx context.Context, s api.Selection) (list layout.List, err error) {
+func (l *link) List(ctx context.Context, s selection) (list layout.List, err error) {
 	err = l.pass(false, func() (err error) { list, err = l.server.List(ctx, s); return err })
 	return list, err
 }
@@ -104,7 +103,7 @@ func (l *link) Write(ctx context.Context, resource string, p layout.Patch) (o la
 	return o, err
 }
 
-func (l *link) Watch(ctx context.Context, s api.Selection, after events.Revision, changed func(layout.Object, bool)) error {
+func (l *link) Watch(ctx context.Context, s selection, after events.Revision, changed func(layout.Object, bool)) error {
 	stalled := false
 	return l.server.Watch(ctx, s, after, func(o layout.Object, gone bool) {
 		if stalled = stalled || l.deaf.Load(); !stalled {
@@ -208,7 +207,7 @@ func (w *world) cluster(s *Store) events.ClusterView { return dcs.Decode(w.view(
 
 func (w *world) get(resource, name string) layout.Object {
 	w.Helper()
-	list, err := w.server.List(w.Context(), api.Selection{Resource: resource, Name: name})
+	list, err := w.server.List(w.Context(), selection{Resource: resource, Name: name})
 	w.must(err)
 	return list.Items[name]
 }

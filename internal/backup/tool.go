@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgregent/regent/internal/base/drain"
+	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/base/scrub"
 )
 
@@ -51,12 +51,12 @@ func (j *job) runTool(ctx context.Context, kind string) (damage []string, err er
 
 // runDrained runs a command whose background jobs may go on printing.
 func runDrained(cmd *exec.Cmd, stdout, stderr io.Writer) error {
-	out, err := drain.To(stdout)
+	out, err := child.DrainTo(stdout)
 	if err != nil {
 		return err
 	}
 	defer out.Close(endWithin / 2)
-	errs, err := drain.To(stderr)
+	errs, err := child.DrainTo(stderr)
 	if err != nil {
 		return err
 	}

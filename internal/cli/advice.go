@@ -5,8 +5,8 @@ import (
 
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // withAdviceForPlan rewrites an error that advises editing a file which `regent join` has written. It keeps the exit code.
@@ -18,7 +18,7 @@ func withAdviceForPlan(a *session.App, err error) error {
 	if errLoad != nil {
 		return err
 	}
-	fitted := &session.ExitError{Code: session.CodeError, Err: errors.New(planned.Advice(c, err.Error()))}
+	fitted := &session.ExitError{Code: session.CodeError, Err: errors.New(config.FitAdvice(c, err.Error()))}
 	if exit, is := errors.AsType[*session.ExitError](err); is {
 		fitted.Code = exit.Code
 	}

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pgregent/regent/internal/base/trusted"
+	"github.com/pgregent/regent/internal/base/child"
 )
 
 // versionWithin limits how long a binary may take to print its version.
@@ -24,7 +24,7 @@ func CheckWALDump(ctx context.Context, c *Config, searchPath string) []Problem {
 		folders = []string{c.Postgres.BinDir}
 	}
 	find := func(name string) string { return executableIn(folders, cmp.Or(c.Postgres.BinName[name], name)) }
-	if !trusted.Binary(find("postgres")) || !trusted.Binary(find("pg_waldump")) {
+	if !child.Trusted(find("postgres")) || !child.Trusted(find("pg_waldump")) {
 		return nil // the agent makes this check too
 	}
 	want, err := majorOf(ctx, find("postgres"))

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/atomicfile"
-	"github.com/pgregent/regent/internal/base/trusted"
+	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/pgmgr"
 )
@@ -50,7 +50,7 @@ func binDir(ctx context.Context, n cutover.Note, file pgmgr.Config) string {
 	if !known {
 		return file.BinDir
 	}
-	if !trusted.Binary(filepath.Join(file.BinDir, cmp.Or(file.BinName["postgres"], "postgres"))) {
+	if !child.Trusted(filepath.Join(file.BinDir, cmp.Or(file.BinName["postgres"], "postgres"))) {
 		return dir
 	}
 	if has, err := pgmgr.ProgramsMajor(ctx, file); err == nil && has == major {

@@ -9,10 +9,10 @@ import (
 	"github.com/pgregent/regent/fsm/succession"
 )
 
-// The code below describes a member's replication slots for people and for monitoring: who reads each, how far behind it is,
-// and which members would keep it after a failover. The REST API, the metrics and `regent slots` all show this.
-
 // SlotOverview is the answer to GET /slots.
+//
+// It says who reads each slot, how far behind that reader is, and which members would keep the slot after a failover. The
+// metrics and `regent slots` show it too.
 type SlotOverview struct {
 	Member events.NodeName `json:"member"`
 	Slots  []Slot          `json:"slots"`

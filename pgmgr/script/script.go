@@ -17,7 +17,7 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/base/drain"
+	"github.com/pgregent/regent/internal/base/child"
 )
 
 const (
@@ -100,7 +100,7 @@ func (c Command) run(ctx context.Context, words []string, out *tail) error {
 		}
 		words = after(c.Lane.survivors(false), words)
 	}
-	pipe, err := drain.To(out)
+	pipe, err := child.DrainTo(out)
 	if err != nil {
 		return err
 	}

@@ -8,8 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -19,21 +18,21 @@ type installedURIs struct{ Router, Pool, MultiHost string }
 // installClient writes the files of an application's host into dir, among them router.yml, pgbouncer.ini and pgbouncer.yml. It must
 // follow Configure.
 func installClient(c *sandbox.Cluster, dir string) (uris installedURIs, err error) {
-	b, err := bundleOf(c, c.Nodes()[0], spec.Clients)
+	b, err := bundleOf(c, c.Nodes()[0], plan.Clients)
 	if err == nil {
-		b.Files[render.PoolCert], b.Files[render.PoolKey], err = spec.ForLoopback("the pool", time.Now())
+		b.Files[plan.PoolCert], b.Files[plan.PoolKey], err = plan.ForLoopback("the pool", time.Now())
 	}
 	if err != nil {
 		return uris, fmt.Errorf("prepare the application's bundle: %w", err)
 	}
-	oldNew := []string{render.ClientDir(scope), dir, "/run/regent-pool/" + scope, dir, "/var/lib/regent", dir}
+	oldNew := []string{plan.ClientDir(scope), dir, "/run/regent-pool/" + scope, dir, "/var/lib/regent", dir}
 	for i, n := range c.Nodes() { // a plan has the same ports for all members, and a sandbox doesn't
 		postgres, rest, _ := n.Ports()
 		h := b.Cluster.Members()[i]
 		oldNew = append(oldNew, h.At(b.Cluster.Ports.Postgres), h.At(postgres), h.At(b.Cluster.Ports.REST), h.At(rest))
 	}
 	moved := strings.NewReplacer(oldNew...)
-	files, err := render.Files(b, render.Facts{Router: render.DefaultRouter}, "/")
+	files, err := plan.Render(b, plan.Facts{Router: plan.DefaultRouter}, "/")
 	texts := map[string]string{"pool-" + scope + ".ini": ""} // the pool's unit creates this one
 	for _, f := range files {
 		texts[filepath.Base(f.Path)] = moved.Replace(string(f.Text))
@@ -43,6 +42,6 @@ func installClient(c *sandbox.Cluster, dir string) (uris installedURIs, err erro
 	}
 	return installedURIs{
 		Router: strings.TrimSpace(texts["uri-direct"]), Pool: strings.TrimSpace(texts["uri"]),
-		MultiHost: moved.Replace(render.URI(b.Cluster, b.Secrets.Application)),
+		MultiHost: moved.Replace(plan.URI(b.Cluster, b.Secrets.Application)),
 	}, err
 }

@@ -12,8 +12,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/sandbox"
 )
 
@@ -75,15 +74,15 @@ func regent(ctx context.Context, n *sandbox.Node, bin string, args ...string) er
 func planOf(c *sandbox.Cluster) string { return filepath.Join(c.Dir(), "plan") }
 
 // bundleOf returns a host's bundle, with the ports and certificates of n.
-func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b spec.Bundle, err error) {
+func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b plan.Bundle, err error) {
 	text, err := os.ReadFile(filepath.Join(planOf(c), host+".tar"))
 	if err == nil {
-		b, err = spec.ReadBundle(text)
+		b, err = plan.ReadBundle(text)
 	}
 	b.Secrets.Superuser = c.Password()
 	b.Cluster.Ports.Postgres, b.Cluster.Ports.REST, _ = n.Ports()
 	authority, own := n.Certificates()
-	for name, file := range map[string]string{spec.CAFile: authority, spec.CertFile: own, spec.KeyFile: own} {
+	for name, file := range map[string]string{plan.CAFile: authority, plan.CertFile: own, plan.KeyFile: own} {
 		if err == nil {
 			b.Files[name], err = os.ReadFile(file)
 		}
@@ -91,21 +90,21 @@ func bundleOf(c *sandbox.Cluster, n *sandbox.Node, host string) (b spec.Bundle, 
 	return b, err
 }
 
-func install(n *sandbox.Node, b spec.Bundle, set sandbox.Options) error {
+func install(n *sandbox.Node, b plan.Bundle, set sandbox.Options) error {
 	root := filepath.Dir(n.ConfigFile())
 	me, err := user.Current()
 	if err != nil {
 		return err
 	}
-	facts := render.Facts{BinDir: set.PGBin, DataDir: n.DataDir(), SocketDir: n.RunDir(), MemoryMB: memoryMB, CPUs: runtime.NumCPU()}
-	files, err := render.Files(b, facts, root)
+	facts := plan.Facts{BinDir: set.PGBin, DataDir: n.DataDir(), SocketDir: n.RunDir(), MemoryMB: memoryMB, CPUs: runtime.NumCPU()}
+	files, err := plan.Render(b, facts, root)
 	for _, f := range files {
 		path := filepath.Join(root, f.Path)
 		switch f.Path {
-		case render.MemberFile:
+		case plan.MemberFile:
 			path = n.ConfigFile()
-			f.Text = bytes.ReplaceAll(f.Text, []byte("pgbackrest --"), []byte("pgbackrest --config="+root+render.PgBackRestFile(scope)+" --"))
-		case render.PgBackRestFile(scope):
+			f.Text = bytes.ReplaceAll(f.Text, []byte("pgbackrest --"), []byte("pgbackrest --config="+root+plan.PgBackRestFile(scope)+" --"))
+		case plan.PgBackRestFile(scope):
 			f.Text = fmt.Appendf(f.Text, "lock-path=%s\nlog-path=%[1]s\nspool-path=%[1]s\n", root)
 		}
 		err = errors.Join(err, os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, f.Text, 0o600))
@@ -114,7 +113,7 @@ func install(n *sandbox.Node, b spec.Bundle, set sandbox.Options) error {
 		set.TTL.Seconds(), set.LoopWait.Seconds(), set.RetryTimeout.Seconds())
 	return errors.Join(err,
 		n.AmendConfig(timings, timings), // fails if they are not there
-		n.AmendConfig(render.RaftDir, n.RaftDir()),
+		n.AmendConfig(plan.RaftDir, n.RaftDir()),
 		n.AmendConfig("administrators root", "administrators "+me.Username),
 		n.AmendConfig("    ssl: ", "    dynamic_shared_memory_type: mmap\n    ssl: "), // a killed server leaves nothing in /dev/shm
 		n.AmendConfig("\nregent:\n", fmt.Sprintf("\nregent:\n  run_dir: %s\n  journal: {dir: %s}\n", n.RunDir(), n.JournalDir())))

@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/base/scrub"
-	"github.com/pgregent/regent/internal/client/survey"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -66,7 +66,7 @@ func (s *Server) ownReport(ctx context.Context) health.Report {
 	}
 	r.Certificates, r.Poolers, r.Plan = certificates, s.knownPoolers(), s.opt.Plan()
 	r.Planned, r.PlannedAge = s.opt.Planned.Recent(c.now)
-	r.Remote = survey.Remote([]byte(c.state.Settings.BootstrapConfig))
+	r.Remote = restclient.BootstrapRemote([]byte(c.state.Settings.BootstrapConfig))
 	r.Rejected = s.rejectedParameters(c.state.Store.View)
 	if s.opt.Disks != nil {
 		r.Disks = s.opt.Disks()
@@ -149,7 +149,7 @@ func (r *refusals) of(raw []byte) []health.Rejection {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !bytes.Equal(r.raw, raw) {
-		r.raw, r.found = raw, survey.Refused(raw)
+		r.raw, r.found = raw, restclient.RefusedParameters(raw)
 	}
 	return r.found
 }
@@ -196,7 +196,7 @@ func (s *Server) survey(ctx context.Context) (health.Assessment, health.Cluster)
 	var own health.Report
 	var reporting sync.WaitGroup
 	reporting.Go(func() { own = s.ownReport(ctx) })
-	reports := survey.Ask(s.toCluster(ctx), s.opt.Peers, st.Peers())
+	reports := restclient.Survey(s.toCluster(ctx), s.opt.Peers, st.Peers())
 	reporting.Wait()
 	c := health.Cluster{Scope: s.opt.Scope, View: st.Store.View, Reports: append(reports, own)}
 	if st.Store.DownSince != 0 {

@@ -12,7 +12,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/internal/client/restclient"
-	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/explain/web"
@@ -182,7 +181,7 @@ func (s *Server) gather(ctx context.Context, since time.Time, before []chronicle
 func (s *Server) accountOf(ctx context.Context, m events.Member, since time.Time) (chronicle.Account, error) {
 	asked := s.wall()
 	ctx = restclient.ToMember(s.toCluster(ctx), m.Name)
-	body, err := survey.Get(ctx, s.opt.Peers, m.APIURL, "/chronicle", "since="+since.UTC().Format(time.RFC3339))
+	body, err := restclient.Get(ctx, s.opt.Peers, m.APIURL, "/chronicle", "since="+since.UTC().Format(time.RFC3339))
 	if err != nil {
 		return chronicle.Account{}, err
 	}

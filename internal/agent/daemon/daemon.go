@@ -30,7 +30,6 @@ import (
 	"github.com/pgregent/regent/internal/explain/replay"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/internal/health/planned"
 	"github.com/pgregent/regent/internal/proxy/pooler"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -89,7 +88,7 @@ type daemon struct {
 	catalog sensors.Catalog
 	certs   sensors.Certificates
 	disks   sensors.Disks
-	plan    planned.Active
+	plan    config.ActivePlan
 	changes health.PlannedWatch
 
 	mounted  *mountedCertificate // nil without regent.container.tls_dir

@@ -10,10 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The code below reports an agent's status to the service manager, with the datagrams of sd_notify(3).
-//
-// If the environment names no socket, everything here does nothing, so callers need not check whether they run under
-// systemd.
+// The agent reports its status to systemd with the datagrams of sd_notify(3). If the environment names no socket, nothing is
+// sent, so callers need not check whether they run under systemd.
 
 // systemdNotifier sends the service manager's notifications. The zero value sends none.
 type systemdNotifier struct {

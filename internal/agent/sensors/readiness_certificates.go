@@ -11,7 +11,6 @@ import (
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/certs"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -30,7 +29,7 @@ type Certificates struct {
 	Witnesses func() []health.StoreVoter
 
 	mu         sync.Mutex // guards the fields down to finding
-	configured []certs.Use
+	configured []config.CertificateUse
 	raft       config.Raft
 	loaded     time.Time
 	latest     []health.Certificate
@@ -38,13 +37,13 @@ type Certificates struct {
 	finding    bool
 
 	// server and clients are what PostgreSQL last had as ssl_cert_file and ssl_ca_file. They belong to the running find.
-	server, clients certs.Use
+	server, clients config.CertificateUse
 }
 
 // Loading reads the files that the agent keeps in memory. Call it just before the agent reads them, and call the result if
 // the agent has taken them.
 func (c *Certificates) Loading(cfg *config.Config) (loaded func()) {
-	uses := certs.Configured(cfg)
+	uses := config.ConfiguredCertificates(cfg)
 	for i := range uses {
 		if uses[i].Cached {
 			_ = uses[i].Read() // the agent reports a file that it needs
@@ -94,7 +93,7 @@ func (c *Certificates) publish(found []health.Certificate, complete bool) {
 }
 
 // find reports too whether PostgreSQL has answered.
-func (c *Certificates) find(uses []certs.Use, raft config.Raft) ([]health.Certificate, bool) {
+func (c *Certificates) find(uses []config.CertificateUse, raft config.Raft) ([]health.Certificate, bool) {
 	for i := range uses {
 		if !uses[i].Cached {
 			_ = uses[i].Read() // whatever needs the file reports that
@@ -109,19 +108,21 @@ func (c *Certificates) find(uses []certs.Use, raft config.Raft) ([]health.Certif
 	uses = append(uses, c.server, c.clients)
 	for _, w := range c.Witnesses() {
 		uses = append(uses,
-			certs.Use{Setting: "regent.raft.certfile", Witness: events.NodeName(w.Name), Certificates: stores.ServedBy(ctx, raft, w.Addr)})
+			config.CertificateUse{
+				Setting: "regent.raft.certfile", Witness: events.NodeName(w.Name), Certificates: stores.ServedBy(ctx, raft, w.Addr),
+			})
 	}
-	return certs.InUse(uses), err == nil
+	return config.CertificatesInUse(uses), err == nil
 }
 
 // notePostgres keeps the authorities that it has read earlier, if their file has changed since PostgreSQL loaded it.
 func (c *Certificates) notePostgres(s pgmgr.ServedTLS) {
-	c.server = certs.Use{Setting: "ssl_cert_file", Path: s.CertFile, Cached: true, Certificates: s.Chain}
+	c.server = config.CertificateUse{Setting: "ssl_cert_file", Path: s.CertFile, Cached: true, Certificates: s.Chain}
 	if s.Chain != nil && s.Loaded.IsZero() {
 		return
 	}
 	if info, err := os.Stat(s.CAFile); err != nil || s.CAFile != c.clients.Path || !info.ModTime().After(s.Loaded) {
-		c.clients = certs.Use{Setting: "ssl_ca_file", Path: s.CAFile, Trusted: true, Cached: true}
+		c.clients = config.CertificateUse{Setting: "ssl_ca_file", Path: s.CAFile, Trusted: true, Cached: true}
 		_ = c.clients.Read() // most servers have no such file
 	}
 }

@@ -1,6 +1,5 @@
-// Package child helps a binary that re-runs itself as a child, as another user or in its own namespaces. It forwards
-// signals to the child. It also reaps the orphans that the parent inherits, because to PostgreSQL a zombie postmaster
-// still looks alive.
+// Package child helps to run other processes: it forwards signals to them, drains their output, and says which binaries root may
+// run. It also reaps the orphans that a parent inherits, because to PostgreSQL a zombie postmaster still looks alive.
 package child
 
 import (

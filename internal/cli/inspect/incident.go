@@ -18,7 +18,6 @@ import (
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/chronicle"
 	"github.com/pgregent/regent/internal/explain/story"
@@ -176,7 +175,7 @@ func (w *sources) report(ctx context.Context, q inquiry) (web.Report, error) {
 	}
 	report := web.ReportOf(w.scope, h)
 	if reports != nil && until.Equal(now) {
-		c := survey.Cluster(w.scope, w.view, slices.DeleteFunc(reports, w.isGone))
+		c := restclient.Surveyed(w.scope, w.view, slices.DeleteFunc(reports, w.isGone))
 		if w.noView != nil {
 			c.StoreError = w.noView.Error()
 		}

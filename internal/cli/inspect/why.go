@@ -16,8 +16,8 @@ import (
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/story"
-	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // whyOptions are the options of why.
@@ -111,7 +111,7 @@ func explain(ctx context.Context, a *session.App, o whyOptions) error {
 		}
 	}
 	if c, err := a.Load(); err == nil {
-		answer.Brief.Do = planned.Advice(c, answer.Brief.Do)
+		answer.Brief.Do = config.FitAdvice(c, answer.Brief.Do)
 	}
 	printAnswer(a, answer, o, when)
 	return nil

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/client/session"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/remote"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // headStart is how long a login may take before the next member's begins. A dead host must not delay `regent list` by a timeout.
@@ -19,14 +19,14 @@ const headStart = 2 * time.Second
 
 // login is a connection to a member, or why there is none.
 type login struct {
-	host   spec.Host
+	host   plan.Host
 	stream remote.Stream
 	wire   *wire
 	err    error
 }
 
 // begin returns the member that has started the command. It goes on to another only while the command can't have begun.
-func (c *call) begin(ctx context.Context, members []spec.Host) (login, error) {
+func (c *call) begin(ctx context.Context, members []plan.Host) (login, error) {
 	ssh := remote.NewDialer(c.app)
 	var failures []error
 	c.Terminal, c.ErrorsApart = terminalOf(c.app.Env), !isTerminal(c.app.Env.Err)
@@ -53,7 +53,7 @@ func (c *call) begin(ctx context.Context, members []spec.Host) (login, error) {
 			return l, lost(l.host)
 		}
 		failures = append(failures, fmt.Errorf("%s %s", l.host.Name, answer.Data))
-		members = slices.DeleteFunc(members, func(h spec.Host) bool {
+		members = slices.DeleteFunc(members, func(h plan.Host) bool {
 			return h.Name == l.host.Name || answer.Leader != "" && h.Name != answer.Leader ||
 				slices.ContainsFunc(failed, func(f login) bool { return f.host.Name == h.Name })
 		})
@@ -65,7 +65,7 @@ func (c *call) begin(ctx context.Context, members []spec.Host) (login, error) {
 }
 
 // first returns the first login that succeeds, and those that have failed until then.
-func (c *call) first(ctx context.Context, ssh *remote.Dialer, members []spec.Host) (won login, failed []login) {
+func (c *call) first(ctx context.Context, ssh *remote.Dialer, members []plan.Host) (won login, failed []login) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	results, begun := make(chan login, len(members)), 0
@@ -103,6 +103,6 @@ func (c *call) first(ctx context.Context, ssh *remote.Dialer, members []spec.Hos
 }
 
 // lost has the exit code of ssh.
-func lost(h spec.Host) error {
+func lost(h plan.Host) error {
 	return &session.ExitError{Code: 255, Err: fmt.Errorf("the connection to %s has ended, and the command may have had its effect", h.Name)}
 }

@@ -22,7 +22,6 @@ import (
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -127,7 +126,7 @@ func hasConfiguration(a *session.App) bool {
 type described struct {
 	Name, ID string
 	SSHUser  string `yaml:"ssh_user"`
-	Hosts    []spec.Host
+	Hosts    []plan.Host
 }
 
 // readPlan returns nil for a directory without a plan. A plan decides where passwords go, so that of another user counts only for root,
@@ -140,7 +139,7 @@ func readPlan(dir string, named bool) *described {
 		return nil
 	}
 	text, _ := os.ReadFile(file) // then it has no ID
-	spec.Peek(text, &d)
+	plan.Peek(text, &d)
 	if d.ID == "" || d.Name == "" {
 		return nil
 	}
@@ -185,16 +184,16 @@ func (c *call) findPlan() error {
 var safeWord = regexp.MustCompile(`^(\w|:)[\w.:@%/\[\]+-]*$`)
 
 // members returns the hosts to try, in their order.
-func (c *call) members() ([]spec.Host, error) {
-	all := spec.Cluster{Hosts: c.plan.Hosts}.Members()
+func (c *call) members() ([]plan.Host, error) {
+	all := plan.Cluster{Hosts: c.plan.Hosts}.Members()
 	for _, h := range all {
 		if !safeWord.MatchString(cmp.Or(h.SSH, h.Address)) || !safeWord.MatchString(cmp.Or(c.plan.SSHUser, "none")) {
 			return nil, fmt.Errorf("the plan of %s has an invalid ssh_user, or an invalid address or ssh for %q", c.Cluster, h.Name)
 		}
 	}
-	chosen := slices.DeleteFunc(slices.Clone(all), func(h spec.Host) bool { return c.on != "" && h.Name != c.on })
+	chosen := slices.DeleteFunc(slices.Clone(all), func(h plan.Host) bool { return c.on != "" && h.Name != c.on })
 	if len(chosen) == 0 {
-		return nil, fmt.Errorf("the plan of %s has no member %q, only: %s", c.Cluster, c.on, spec.Names(all))
+		return nil, fmt.Errorf("the plan of %s has no member %q, only: %s", c.Cluster, c.on, plan.Names(all))
 	}
 	return chosen, nil
 }

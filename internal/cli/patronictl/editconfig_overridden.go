@@ -8,8 +8,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/health/planned"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // warnOfOverrides names the changed parameters that this host's file overrides. The other members' files are not known,
@@ -27,17 +26,17 @@ func warnOfOverrides(s *session.Session, before, next pyjson.Value, raw json.Raw
 		_, set := s.Config.Postgres.Parameters[name]
 		if set && was.Get(name).JSON() != now.Get(name).JSON() && with.Postgres.Parameters[name] != without.Postgres.Parameters[name] {
 			s.App.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. %s", name, s.Config.Name, s.Config.Source,
-				planned.Advice(s.Config, "Change or delete it in the members' files, and reload")))
+				config.FitAdvice(s.Config, "Change or delete it in the members' files, and reload")))
 		}
 	}
 }
 
 // warnOfPlan is for a cluster whose settings belong to `regent apply`.
 func warnOfPlan(s *session.Session, before, after json.RawMessage) {
-	was, _ := spec.TreeOf(before) // a damaged one has no plan
-	now, _ := spec.TreeOf(after)
+	was, _ := plan.TreeOf(before) // a damaged one has no plan
+	now, _ := plan.TreeOf(after)
 	old, _ := was.Split()
-	if settings, _ := now.Split(); was[spec.RecordKey] != "" && !maps.Equal(old, settings) {
+	if settings, _ := now.Split(); was[plan.RecordKey] != "" && !maps.Equal(old, settings) {
 		s.App.Env.Log.Warn("this cluster has a plan. Put the change into its cluster.yml too: `regent apply " + s.Name +
 			"` undoes what that lacks, except for slots")
 	}

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -31,14 +31,14 @@ func warnOfRejections(ctx context.Context, s *session.Session, before session.Cl
 	}
 	applying := func(r health.Report) bool { return r.Applied != nil && r.Answers && !applied(r) }
 	ctx = s.ToCluster(ctx)
-	reports := survey.Ask(ctx, client, before.Members)
+	reports := restclient.Survey(ctx, client, before.Members)
 	for until := time.Now().Add(appliedWithin); slices.ContainsFunc(reports, applying) && time.Now().Before(until); {
 		if routines.Wait(ctx, 100*time.Millisecond) != nil {
 			return
 		}
 		for i, r := range reports {
 			if applying(r) {
-				reports[i] = survey.Ask(ctx, client, before.Members[i:i+1])[0]
+				reports[i] = restclient.Survey(ctx, client, before.Members[i:i+1])[0]
 			}
 		}
 	}

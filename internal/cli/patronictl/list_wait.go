@@ -17,7 +17,6 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
@@ -136,7 +135,7 @@ func (l *listing) askMembers(ctx context.Context, stale *session.Cluster) *hears
 		h.last.Dynamic, _ = pyfmt.Parse(h.last.Config.Raw) // without it the table shows no modes
 		members = append(state.Peers(), events.Member{Name: state.Self, APIURL: cfg.REST.URL()})
 	}
-	h.asked, h.reports = time.Now(), survey.Ask(restclient.ToCluster(ctx, h.last.Name, nil), client, members)
+	h.asked, h.reports = time.Now(), restclient.Survey(restclient.ToCluster(ctx, h.last.Name, nil), client, members)
 	if len(members) == 0 || !h.answered() && cfg.Store != "raft" {
 		return nil
 	}

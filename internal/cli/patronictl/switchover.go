@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/health/planned"
+	"github.com/pgregent/regent/internal/config"
 )
 
 // leaderChange is an operator's request for another primary. A switchover needs a running primary, and a failover
@@ -304,7 +304,7 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 		s.App.Printf("%s result unknown, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
 		return false, nil
 	default:
-		s.App.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(planned.Advice(s.Config, string(reply))))
+		s.App.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(config.FitAdvice(s.Config, string(reply))))
 		return false, nil
 	}
 }

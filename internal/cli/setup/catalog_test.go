@@ -6,8 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const blog = "databases: [{name: blog, readers: [stats, shop]}, {name: shop, readers: [../x]}]\n" +
@@ -16,14 +15,14 @@ const blog = "databases: [{name: blog, readers: [stats, shop]}, {name: shop, rea
 // byPath returns a host's files.
 func (a *admin) byPath(name string) map[string]string {
 	a.Helper()
-	files, err := render.Files(a.bundleOf(name), render.Facts{Router: render.DefaultRouter}, "/")
+	files, err := plan.Render(a.bundleOf(name), plan.Facts{Router: plan.DefaultRouter}, "/")
 	if err != nil {
 		a.Fatal(err)
 	}
 	all := map[string]string{}
 	for _, f := range files {
-		all[strings.TrimPrefix(f.Path, render.ClientDir("shop")+"/")] = string(f.Text)
-		if f.Path != path.Clean(f.Path) || strings.Contains(f.Path, "/databases/") && f.Access != render.RootOnly {
+		all[strings.TrimPrefix(f.Path, plan.ClientDir("shop")+"/")] = string(f.Text)
+		if f.Path != path.Clean(f.Path) || strings.Contains(f.Path, "/databases/") && f.Access != plan.RootOnly {
 			a.Errorf("%s has the mode %s", f.Path, f.Access.Mode())
 		}
 	}
@@ -34,11 +33,11 @@ func TestFurtherUsersGetPasswordsAndStrings(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three, "--pool", "--witness", "w=10.0.0.14")
 	expectIn(t, a.files()["cluster.yml"]+a.files()["secrets.yml"], "!databases", "!users")
-	before := a.byPath(spec.Clients)
+	before := a.byPath(plan.Clients)
 	a.edit("secrets.yml", "application: ", "pool_users: {stats: kept, other: theirs}\napplication: ")
 	a.add(blog)
 	said := a.init("shop")
-	s, files := a.bundleOf("pg1").Secrets, a.byPath(spec.Clients)
+	s, files := a.bundleOf("pg1").Secrets, a.byPath(plan.Clients)
 	password := s.Users["blog"]
 	if len(s.Users) != 3 || len(password) < 20 || s.Users["stats"] != "kept" || len(s.PoolUsers) != 1 {
 		t.Fatalf("%v, %v", s.Users, s.PoolUsers)
@@ -55,8 +54,8 @@ func TestFurtherUsersGetPasswordsAndStrings(t *testing.T) {
 	expectIn(t, files["databases/shop/%2E%2E%2Fx/uri-reads"], "://..%2Fx:")
 	expectIn(t, said+a.files()["monitoring.tar"]+a.files()["w.tar"], "!"+password, "!theirs", "!hush")
 
-	var recalled spec.Secrets
-	err := render.RecallLogins(func(path string) ([]byte, error) { return []byte(a.byPath("pg1")[path]), nil }, &recalled)
+	var recalled plan.Secrets
+	err := plan.RecallLogins(func(path string) ([]byte, error) { return []byte(a.byPath("pg1")[path]), nil }, &recalled)
 	if err != nil || !maps.Equal(recalled.Users, s.Users) || !maps.Equal(recalled.PoolUsers, s.PoolUsers) {
 		t.Errorf("%v, %v", recalled, err)
 	}
@@ -64,7 +63,7 @@ func TestFurtherUsersGetPasswordsAndStrings(t *testing.T) {
 	a.edit("cluster.yml", "stats, ", "")
 	expectIn(t, a.init("shop"), "has a password for stats") // it may be missing by a slip
 	expectIn(t, a.files()["secrets.yml"], password, "stats")
-	expectIn(t, a.byPath(spec.Clients)["userlist.txt"], password, "!stats")
+	expectIn(t, a.byPath(plan.Clients)["userlist.txt"], password, "!stats")
 }
 
 func TestAStandbyClusterSharesTheUsersAndACloneTheirNames(t *testing.T) {

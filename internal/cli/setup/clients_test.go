@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestTheServiceFileAndTheJDBCURLHaveTheSameLogin(t *testing.T) {
@@ -19,14 +19,14 @@ func TestTheServiceFileAndTheJDBCURLHaveTheSameLogin(t *testing.T) {
 	a.edit("secrets.yml", a.bundleOf("pg1").Secrets.Application, "'"+strings.ReplaceAll(text, "'", "''")+"'")
 	a.init("shop")
 	for _, c := range []struct {
-		router                          render.RouterPort
+		router                          plan.RouterPort
 		suffix, servers, libpq, forJava string
 	}{
 		{5010, "", "localhost:5010", "host=localhost\nport=5010\n", "sslResponseTimeout"},
 		{5010, "-reads", "localhost:5011", "[shop-reads]\nhost=localhost\nport=5011\n", "sslResponseTimeout"},
-		{render.NoRouter, "", "10.0.0.11:5432,[fd00::12]:5432,db3.example.com:5432", "\ntarget_session_attrs=read-write\n", "targetServerType"},
+		{plan.NoRouter, "", "10.0.0.11:5432,[fd00::12]:5432,db3.example.com:5432", "\ntarget_session_attrs=read-write\n", "targetServerType"},
 	} {
-		files := a.rendered("clients", render.Facts{Router: c.router})
+		files := a.rendered("clients", plan.Facts{Router: c.router})
 		path := filepath.Join(t.TempDir(), "pg_service")
 		if err := os.WriteFile(path, []byte(files["pg_service"]), 0o600); err != nil {
 			t.Fatal(err)
@@ -54,13 +54,13 @@ func TestOnlyRootReadsTheApplicationsPassword(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three)
 	b := a.bundleOf("clients")
-	for _, router := range []render.RouterPort{render.DefaultRouter, render.NoRouter} {
-		files, err := render.Files(b, render.Facts{Router: router}, "/")
+	for _, router := range []plan.RouterPort{plan.DefaultRouter, plan.NoRouter} {
+		files, err := plan.Render(b, plan.Facts{Router: router}, "/")
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, f := range files {
-			if secret := strings.Contains(string(f.Text), b.Secrets.Application); secret != (f.Access == render.RootOnly) {
+			if secret := strings.Contains(string(f.Text), b.Secrets.Application); secret != (f.Access == plan.RootOnly) {
 				t.Errorf("%s has the mode %s; it has the password: %v", f.Path, f.Access.Mode(), secret)
 			}
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const initHelp = "Plan a cluster, and write one bundle for each of its hosts into a private directory. `regent apply` then sets\n" +
@@ -37,13 +36,13 @@ type initOptions struct {
 	witnesses  []string
 	fromMember bool
 	// given has the values of the options that change the description, and setters copy those that were given.
-	given   spec.Cluster
-	setters map[string]func(*spec.Cluster)
+	given   plan.Cluster
+	setters map[string]func(*plan.Cluster)
 	files   map[string]*string
 }
 
 func initCommand(a *session.App) *cobra.Command {
-	o := &initOptions{given: spec.New("", ""), setters: map[string]func(*spec.Cluster){}}
+	o := &initOptions{given: plan.New("", ""), setters: map[string]func(*plan.Cluster){}}
 	cmd := &cobra.Command{
 		Use:   "init [OPTIONS] CLUSTER_NAME [HOST]...",
 		Short: "Plan a cluster with TLS and backups, add a host, or renew the certificates",
@@ -88,14 +87,14 @@ func recoverDirectory(ctx context.Context, a *session.App, r plan.Request) error
 	}
 	if err == nil {
 		a.Printf("%s/ has the plan and the passwords of the cluster %s, with the hosts %s.\nMove it to your own computer. %s",
-			r.Dir, r.Name, spec.Names(b.Cluster.Hosts), afterRecovery(b.Cluster))
+			r.Dir, r.Name, plan.Names(b.Cluster.Hosts), afterRecovery(b.Cluster))
 	}
 	return err
 }
 
 // describing adds the options that are fields of the description.
 func (o *initOptions) describing(f *pflag.FlagSet) {
-	type c = spec.Cluster
+	type c = plan.Cluster
 	number := func(into *int, name string, _ int, help string) { f.Var((*decimal)(into), name, help) }
 	option(o, f.StringSliceVar, "clients", func(c *c) *[]string { return &c.Clients },
 		"the `NETWORKS` from which applications may connect, such as 10.0.0.0/24")
@@ -151,9 +150,9 @@ func (d *decimal) Set(text string) error {
 	return err
 }
 
-func option[T any](o *initOptions, define func(*T, string, T, string), name string, field func(*spec.Cluster) *T, help string) {
+func option[T any](o *initOptions, define func(*T, string, T, string), name string, field func(*plan.Cluster) *T, help string) {
 	define(field(&o.given), name, *field(&o.given), help)
-	o.setters[name] = func(c *spec.Cluster) { *field(c) = *field(&o.given) }
+	o.setters[name] = func(c *plan.Cluster) { *field(c) = *field(&o.given) }
 }
 
 func (o *initOptions) others(f *pflag.FlagSet) {
@@ -169,10 +168,10 @@ func (o *initOptions) others(f *pflag.FlagSet) {
 	f.StringVar(&o.CACert, "ca-cert", "", "sign with your own authority: the `FILE` with its certificate, followed by its issuers")
 	f.StringVar(&o.CAKey, "ca-key", "", "the `FILE` with that authority's key, which is not copied")
 	o.files = map[string]*string{
-		spec.S3CAFile:      f.String("s3-ca", "", "the `FILE` with the authority of the object store's certificate, if that is private"),
-		spec.StoreCAFile:   f.String("dcs-ca", "", "the `FILE` with the authority of etcd's or Consul's certificate"),
-		spec.StoreCertFile: f.String("dcs-cert", "", "the `FILE` with a client certificate for etcd or Consul"),
-		spec.StoreKeyFile:  f.String("dcs-key", "", "the `FILE` with its key"),
+		plan.S3CAFile:      f.String("s3-ca", "", "the `FILE` with the authority of the object store's certificate, if that is private"),
+		plan.StoreCAFile:   f.String("dcs-ca", "", "the `FILE` with the authority of etcd's or Consul's certificate"),
+		plan.StoreCertFile: f.String("dcs-cert", "", "the `FILE` with a client certificate for etcd or Consul"),
+		plan.StoreKeyFile:  f.String("dcs-key", "", "the `FILE` with its key"),
 	}
 }
 
@@ -211,7 +210,7 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 		h.Witness = i >= len(members)
 		o.Hosts = append(o.Hosts, h)
 	}
-	o.Options = func(c *spec.Cluster) {
+	o.Options = func(c *plan.Cluster) {
 		cmd.Flags().Visit(func(f *pflag.Flag) {
 			if set := o.setters[f.Name]; set != nil {
 				set(c)
@@ -226,7 +225,7 @@ func (o *initOptions) complete(a *session.App, cmd *cobra.Command, args []string
 		o.Files[name] = *path
 	}
 	o.CAPassword = a.Variable("REGENT_CA_PASSWORD")
-	o.Logins = spec.Secrets{
+	o.Logins = plan.Secrets{
 		S3KeyID: a.Variable("AWS_ACCESS_KEY_ID"), S3Key: a.Variable("AWS_SECRET_ACCESS_KEY"), ConsulToken: a.Variable("PATRONI_CONSUL_TOKEN"),
 		EtcdUser: a.Variable("PATRONI_ETCD3_USERNAME"), EtcdPassword: a.Variable("PATRONI_ETCD3_PASSWORD"),
 	}

@@ -14,8 +14,6 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // report prints what init has done, and what the user has to do next.
@@ -37,11 +35,11 @@ func report(a *session.App, dir string, r plan.Result) {
 		a.Printf("\nNow bring this to the hosts. PostgreSQL keeps running:\n\n  %s\n", apply)
 	default:
 		a.Printf("\nThis has changed no host's files. If %s have yet to get the plan, or you are not sure, run:\n\n  %s\n",
-			spec.Names(c.Hosts), apply)
+			plan.Names(c.Hosts), apply)
 	}
 	// `regent join` refuses to move the backups.
 	moves := r.Before != nil && r.Before.Backups.To != "" && r.Before.Backups.To != c.Backups.To
-	if !moves && slices.ContainsFunc(r.Changed, func(name string) bool { return name != spec.Clients }) {
+	if !moves && slices.ContainsFunc(r.Changed, func(name string) bool { return name != plan.Clients }) {
 		a.Printf("\nOr copy these bundles to their hosts yourself, and join, one host after the other:\n\n")
 	}
 	for _, name := range r.Changed {
@@ -54,17 +52,17 @@ func report(a *session.App, dir string, r plan.Result) {
 				shellquote.Join(filepath.Join(dir, name+".tar"), address+":"), h.Address, name)
 		}
 	}
-	if slices.Contains(r.Changed, spec.Clients) && len(c.AppHosts) == 0 {
+	if slices.Contains(r.Changed, plan.Clients) && len(c.AppHosts) == 0 {
 		a.Printf("\nName the hosts of applications with --app-hosts, or join there with %s. It has only the\n"+
 			"application's password, and sets up a router that leads to the primary.\n",
-			filepath.Join(dir, spec.Clients+".tar"))
-		if _, taken := c.Host(spec.Monitoring); !taken {
-			a.Printf("On a host with only Prometheus, join with %s, which has no password.\n", filepath.Join(dir, spec.Monitoring+".tar"))
+			filepath.Join(dir, plan.Clients+".tar"))
+		if _, taken := c.Host(plan.Monitoring); !taken {
+			a.Printf("On a host with only Prometheus, join with %s, which has no password.\n", filepath.Join(dir, plan.Monitoring+".tar"))
 		}
 	}
 	a.Printf("%s", nextSteps(r))
 	a.Printf("\nWithout a router, libpq connects with this string. The password is `application` in %s:\n\n  %s\n",
-		filepath.Join(dirOfSecrets(dir, c), "secrets.yml"), render.URI(c, ""))
+		filepath.Join(dirOfSecrets(dir, c), "secrets.yml"), plan.URI(c, ""))
 	for _, text := range warnings(r, dir) {
 		a.Errorf("\nWarning: %s\n", text)
 	}
@@ -77,7 +75,7 @@ func applyLine(dir, name string) string {
 	return "regent apply " + name + " --dir " + shellquote.Join(dir)
 }
 
-func dirOfSecrets(dir string, c spec.Cluster) string {
+func dirOfSecrets(dir string, c plan.Cluster) string {
 	if c.StandbyOf != nil {
 		return filepath.Join(dir, c.StandbyOf.Dir)
 	}
@@ -108,7 +106,7 @@ func nextSteps(r plan.Result) (text string) {
 }
 
 // afterRecovery keeps a standby cluster from getting an authority of its own, with which it could not follow the first.
-func afterRecovery(c spec.Cluster) string {
+func afterRecovery(c plan.Cluster) string {
 	rotate := "replace the authority there:\n\n  regent apply " + c.Name + " --rotate\n\n" +
 		"Before that, check ssh_user, app_hosts and monitoring_hosts in cluster.yml.\n"
 	if c.StandbyOf == nil {
@@ -122,12 +120,12 @@ func afterRecovery(c spec.Cluster) string {
 func summary(r plan.Result) [][2]string {
 	c := r.Cluster
 	store := map[string]string{
-		"raft": "embedded, with the voters " + spec.Names(c.Voters()), "etcd3": "etcd at " + strings.Join(c.Etcd, ", "),
+		"raft": "embedded, with the voters " + plan.Names(c.Voters()), "etcd3": "etcd at " + strings.Join(c.Etcd, ", "),
 		"consul": "Consul at " + c.Consul,
 	}[c.Store()]
 	replication := "synchronous: a commit waits for one standby"
 	switch {
-	case slices.Contains([]string{"", "off"}, render.Dynamic(c, nil, nil).Text("synchronous_mode")):
+	case slices.Contains([]string{"", "off"}, plan.Dynamic(c, nil, nil).Text("synchronous_mode")):
 		replication = "asynchronous: a failover can lose the last commits"
 	case c.AcrossSites():
 		replication += " in another site"
@@ -136,7 +134,7 @@ func summary(r plan.Result) [][2]string {
 	if r.Round == plan.RoundTrust {
 		certificates = "kept in this round"
 	}
-	lines := slices.Concat([][2]string{{"Members", spec.Names(c.Members())}, {"DCS", store}, {"Replication", replication}},
+	lines := slices.Concat([][2]string{{"Members", plan.Names(c.Members())}, {"DCS", store}, {"Replication", replication}},
 		backupSummary(c), [][2]string{{"Certificates", certificates}})
 	if c.Pool {
 		lines = append(lines, [2]string{"Pool", "PgBouncer on the applications' hosts, which need its package"})
@@ -150,7 +148,7 @@ func summary(r plan.Result) [][2]string {
 	return lines
 }
 
-func backupSummary(c spec.Cluster) [][2]string {
+func backupSummary(c plan.Cluster) [][2]string {
 	b, when := c.Backups, "nightly"
 	if b.To == "" {
 		return [][2]string{{"Backups", "none"}}
@@ -188,7 +186,7 @@ func inWords(days string) string {
 	return days
 }
 
-func retention(c spec.Cluster) string {
+func retention(c plan.Cluster) string {
 	kept := cmp.Or(c.PgBackRest.Get("repo1-retention-full"), "7")
 	switch {
 	case c.PgBackRest.Has("repo1-retention-archive"):
@@ -213,7 +211,7 @@ func warnings(r plan.Result, dir string) (all []string) {
 	warn(c.AcrossSites() && c.DecisiveSite() != "", "the site %s has most of the voters, so its loss stops the cluster. "+
 		"Add a witness in a third site.", c.DecisiveSite())
 	for _, server := range append(slices.Clone(c.Etcd[:min(len(c.Etcd), 1)]), c.Consul) {
-		u := spec.Server(server, "http")
+		u := plan.Server(server, "http")
 		ip, _ := netip.ParseAddr(u.Hostname()) // a name is no loopback address
 		warn(server != "" && u.Scheme == "http" && !ip.IsLoopback() && u.Hostname() != "localhost",
 			"the DCS at %s has no TLS. Anybody who reaches it can choose the leader.", server)
@@ -231,7 +229,7 @@ func warnings(r plan.Result, dir string) (all []string) {
 			strings.Join(change.Hosts, ", "), strings.Join(change.TakenAway, "\n  "))
 	}
 	if was := r.Before; was != nil {
-		gone := spec.Without(was.Clients, c.Clients)
+		gone := plan.Without(was.Clients, c.Clients)
 		warn(len(gone) > 0, "%s is no longer among the clients, so applications there may be locked out. To keep it, give --clients %s",
 			strings.Join(gone, ", "), strings.Join(slices.Concat(gone, c.Clients), ","))
 		for _, h := range was.Hosts {

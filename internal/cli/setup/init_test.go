@@ -20,8 +20,7 @@ import (
 	"github.com/pgregent/regent/internal/cli/clitest"
 	"github.com/pgregent/regent/internal/client/stores"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const three = "shop pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13 "
@@ -84,9 +83,9 @@ func (a *admin) edit(name, old, with string) {
 	}
 }
 
-func (a *admin) bundleOf(name string) spec.Bundle {
+func (a *admin) bundleOf(name string) plan.Bundle {
 	a.Helper()
-	b, err := spec.ReadBundle([]byte(a.files()[name+".tar"]))
+	b, err := plan.ReadBundle([]byte(a.files()[name+".tar"]))
 	if err != nil {
 		a.Fatalf("%s.tar %v", name, err)
 	}
@@ -94,9 +93,9 @@ func (a *admin) bundleOf(name string) spec.Bundle {
 }
 
 // rendered returns the files of a host by their base names.
-func (a *admin) rendered(name string, facts render.Facts) map[string]string {
+func (a *admin) rendered(name string, facts plan.Facts) map[string]string {
 	a.Helper()
-	files, err := render.Files(a.bundleOf(name), facts, "/")
+	files, err := plan.Render(a.bundleOf(name), facts, "/")
 	if err != nil {
 		a.Fatal(err)
 	}
@@ -107,10 +106,10 @@ func (a *admin) rendered(name string, facts render.Facts) map[string]string {
 	return all
 }
 
-var facts = render.Facts{BinDir: "/opt/pg 15/bin", DataDir: "/srv/data: #1", SocketDir: "/tmp", MemoryMB: 16000, CPUs: 8}
+var facts = plan.Facts{BinDir: "/opt/pg 15/bin", DataDir: "/srv/data: #1", SocketDir: "/tmp", MemoryMB: 16000, CPUs: 8}
 
 // member reads a member's file as its agent does. The agent must have no remark on it.
-func (a *admin) member(name string, facts render.Facts) *config.Config {
+func (a *admin) member(name string, facts plan.Facts) *config.Config {
 	a.Helper()
 	text := a.rendered(name, facts)["patroni.yml"]
 	c, err := config.Parse("patroni.yml", []byte(text))
@@ -126,7 +125,7 @@ func (a *admin) member(name string, facts render.Facts) *config.Config {
 func (a *admin) certificate(name string) *x509.Certificate {
 	a.Helper()
 	files := a.bundleOf(name).Files
-	leaf, err := spec.VerifyCert(a.bundleOf("clients").Files[spec.CAFile], files[spec.CertFile], files[spec.KeyFile], a.now)
+	leaf, err := plan.VerifyCert(a.bundleOf("clients").Files[plan.CAFile], files[plan.CertFile], files[plan.KeyFile], a.now)
 	if err != nil {
 		a.Fatal(err)
 	}
@@ -348,7 +347,7 @@ func TestARepeatKeepsAllThatItDoesNotName(t *testing.T) {
 	said = a.init("shop --renew")
 	renewed := a.bundleOf("pg1")
 	if strings.Count(said, "scp ") != 4 || strings.Contains(said, "clients.tar") || !a.certificate("pg1").NotAfter.After(cert.NotAfter) ||
-		!bytes.Equal(renewed.Files[spec.KeyFile], old.Files[spec.KeyFile]) || !reflect.DeepEqual(renewed.Secrets, old.Secrets) ||
+		!bytes.Equal(renewed.Files[plan.KeyFile], old.Files[plan.KeyFile]) || !reflect.DeepEqual(renewed.Secrets, old.Secrets) ||
 		!renewed.Made.After(made) {
 		t.Errorf("a renewal: %s", said)
 	}
@@ -416,7 +415,7 @@ func directoryOpens(t *testing.T, sample string) {
 	a.now = old.Made.Add(time.Hour)
 	a.init("shop pg4=10.0.0.14 --renew")
 	if c := a.member("pg4", facts); c.Postgres.Superuser.Password.Reveal() != old.Secrets.Superuser || len(c.Raft.PartnerAddrs) != 3 ||
-		!bytes.Equal(a.bundleOf("pg4").Files[spec.CAFile], old.Files[spec.CAFile]) {
+		!bytes.Equal(a.bundleOf("pg4").Files[plan.CAFile], old.Files[plan.CAFile]) {
 		t.Errorf("the new member doesn't fit the old ones: %+v", c.Raft)
 	}
 }

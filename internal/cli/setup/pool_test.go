@@ -5,17 +5,16 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
-func (a *admin) clientFiles(facts render.Facts) func(name string) string {
-	files := a.rendered(spec.Clients, facts)
+func (a *admin) clientFiles(facts plan.Facts) func(name string) string {
+	files := a.rendered(plan.Clients, facts)
 	return func(name string) string { return files[name] }
 }
 
 func TestAPoolTakesOverTheConnectionStrings(t *testing.T) {
-	a, routed := newAdmin(t), render.Facts{Router: render.DefaultRouter}
+	a, routed := newAdmin(t), plan.Facts{Router: plan.DefaultRouter}
 	a.init(three)
 	before := a.clientFiles(routed)
 	expectIn(t, a.init("shop --pool"), "+ regent.sidecar_password: ***", "userlist.txt", "!"+a.bundleOf("pg1").Secrets.Application)
@@ -29,7 +28,7 @@ func TestAPoolTakesOverTheConnectionStrings(t *testing.T) {
 	expectIn(t, file("pg_service"), "[shop]\nhost=localhost\nport=6433", "[shop-reads]", "[shop-direct]\nhost=localhost\nport=5000")
 	expectIn(t, file("jdbc-url")+file("pgbouncer.ini"), "prepareThreshold=0", "!max_prepared_statements")
 
-	file = a.clientFiles(render.Facts{Router: render.NoRouter, Prepares: true})
+	file = a.clientFiles(plan.Facts{Router: plan.NoRouter, Prepares: true})
 	expectIn(t, file("jdbc-url")+file("pgbouncer.ini"), "!prepareThreshold", "max_prepared_statements = 200")
 	expectIn(t, file("uri-direct"), "target_session_attrs")
 }
@@ -39,7 +38,7 @@ func TestAPoolsHostGetsOnlyItsOwnPasswords(t *testing.T) {
 	a.init(three, "--pool")
 	a.edit("secrets.yml", "application: ", "pool_users: {Reports: 'a\"b', reports: 007}\napplication: ")
 	a.init("shop")
-	file, member := a.clientFiles(render.Facts{}), a.member("pg1", render.Facts{DataDir: "/data", SocketDir: "/tmp"})
+	file, member := a.clientFiles(plan.Facts{}), a.member("pg1", plan.Facts{DataDir: "/data", SocketDir: "/tmp"})
 	expectIn(t, file("userlist.txt"), "\"Reports\" \"a\"\"b\"\n\"reports\" \"007\"\n\"shop\" \"")
 	sidecar, err := config.Parse("pgbouncer.yml", []byte(file("pgbouncer.yml")))
 	if err != nil {
@@ -54,7 +53,7 @@ func TestAPoolsHostGetsOnlyItsOwnPasswords(t *testing.T) {
 
 	a.edit("secrets.yml", "application: ", "application: new")
 	a.init("shop")
-	expectIn(t, a.clientFiles(render.Facts{})("pgbouncer.yml"), "!"+password)
+	expectIn(t, a.clientFiles(plan.Facts{})("pgbouncer.yml"), "!"+password)
 }
 
 func TestAPlanWithAFaultyPoolOrTakeoverIsRefused(t *testing.T) {

@@ -15,8 +15,6 @@ import (
 	"github.com/pgregent/regent/internal/base/tlsconf/tlstest"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // hostState is what a member has after a join.
@@ -31,16 +29,16 @@ func (a *admin) joined(name string, was hostState) hostState {
 	a.Helper()
 	files := a.bundleOf(name).Files
 	was.rest = a.bundleOf(name).Secrets.REST
-	was.roots, was.config = files[spec.CAFile], a.member(name, facts)
-	if files[spec.CertFile] != nil {
-		was.cert, was.key = files[spec.CertFile], files[spec.KeyFile]
+	was.roots, was.config = files[plan.CAFile], a.member(name, facts)
+	if files[plan.CertFile] != nil {
+		was.cert, was.key = files[plan.CertFile], files[plan.KeyFile]
 	}
 	return was
 }
 
 // accepts reports whether the host accepts the other's certificate, and its password for the store.
 func (h hostState) accepts(other hostState) (cert, raft bool) {
-	_, err := spec.VerifyCert(h.roots, other.cert, other.key, time.Now())
+	_, err := plan.VerifyCert(h.roots, other.cert, other.key, time.Now())
 	theirs := other.config.Raft.Password.Reveal()
 	return err == nil, theirs == h.config.Raft.Password.Reveal() || theirs == h.config.Raft.AcceptPassword.Reveal()
 }
@@ -57,7 +55,7 @@ func (a *admin) rotates(name string, first hostState, round func(string)) {
 				a.Fatalf("round %s cuts a host off: certificate %v, store %v", number, cert, raft)
 			}
 		}
-		if !bytes.Equal(a.bundleOf("clients").Files[spec.CAFile], now.roots) {
+		if !bytes.Equal(a.bundleOf("clients").Files[plan.CAFile], now.roots) {
 			a.Errorf("in round %s, clients trust other authorities", number)
 		}
 		was = now
@@ -170,7 +168,7 @@ func TestAStandbyClusterHasTheTrustLoginsAndBackupsOfTheFirst(t *testing.T) {
 	dr.init("dr pg4=10.0.0.14 --standby-of " + a.dir)
 	first, second := a.joined("pg1", hostState{}), dr.joined("pg4", hostState{})
 	files := dr.rendered("pg4", facts)
-	stanza, _ := spec.ParseDocument(render.PgBackRestFile("dr"), []byte(files["dr.conf"]))
+	stanza, _ := plan.ParseDocument(plan.PgBackRestFile("dr"), []byte(files["dr.conf"]))
 	if cert, _ := first.accepts(second); !cert || !strings.HasPrefix(files["dr.conf"][strings.Index(files["dr.conf"], "["):], "[shop]") ||
 		strings.Join(stanza.Values["pgbackrest.repo1-retention-full"], "") != "30" || strings.Contains(files["patroni.yml"], "stanza=dr") ||
 		!strings.Contains(string(second.config.Bootstrap.DCS), `{"host":"10.0.0.11,10.0.0.12,10.0.0.13","port":6000}`) {

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
 )
 
 // add appends lines to cluster.yml, and returns the number of the first.
@@ -143,7 +142,7 @@ func TestPrometheusGetsNoPassword(t *testing.T) {
 	a := newAdmin(t)
 	a.init(three)
 	expectIn(t, a.files()["monitoring.tar"], "!"+a.bundleOf("clients").Secrets.Application)
-	if files := a.rendered("monitoring", render.Facts{}); files["uri"] != "" || files["targets.yml"] == "" {
+	if files := a.rendered("monitoring", plan.Facts{}); files["uri"] != "" || files["targets.yml"] == "" {
 		t.Error(files)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // storedBy0eb5a2f returns the admins of a cluster and of its standby cluster. The first has every kind of setting in its
@@ -50,9 +50,9 @@ func TestARotationOf0eb5a2fGoesOnOrBack(t *testing.T) {
 		was := a.bundleOf("pg1")
 		a.init("shop --rotate " + round)
 		now := a.bundleOf("pg1")
-		_, err := spec.VerifyCert(now.Files[spec.CAFile], was.Files[spec.CertFile], was.Files[spec.KeyFile], a.now)
-		if err != nil || bytes.Count(now.Files[spec.CAFile], []byte("BEGIN")) != roots {
-			t.Errorf("round %s has these authorities (%v):\n%s", round, err, now.Files[spec.CAFile])
+		_, err := plan.VerifyCert(now.Files[plan.CAFile], was.Files[plan.CertFile], was.Files[plan.KeyFile], a.now)
+		if err != nil || bytes.Count(now.Files[plan.CAFile], []byte("BEGIN")) != roots {
+			t.Errorf("round %s has these authorities (%v):\n%s", round, err, now.Files[plan.CAFile])
 		}
 		old, s := was.Secrets, now.Secrets
 		back := s.Raft == old.RaftAccepted && s.RaftAccepted == old.Raft && s.REST == old.REST

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pgregent/regent/dcs/embedded"
-	"github.com/pgregent/regent/internal/base/trusted"
+	"github.com/pgregent/regent/internal/base/child"
 	"github.com/pgregent/regent/internal/cli/cmdline"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
@@ -302,7 +302,7 @@ func recoverRaft(ctx context.Context, a *session.App, force bool) error {
 func describeWAL(ctx context.Context, c *config.Config) string {
 	c, _ = agents.WithPrograms(ctx, c) // on an error the file's binaries are tried
 	for _, name := range []string{"postgres", "pg_controldata", "pg_waldump"} {
-		if path := filepath.Join(c.Postgres.BinDir, cmp.Or(c.Postgres.BinName[name], name)); !trusted.Binary(path) {
+		if path := filepath.Join(c.Postgres.BinDir, cmp.Or(c.Postgres.BinName[name], name)); !child.Trusted(path) {
 			return fmt.Sprintf("cannot find out how much WAL it has: %s is missing, or another user than root can change it", path)
 		}
 	}

@@ -1,5 +1,6 @@
 // Package restclient makes the HTTP client for the members' REST API from the ctl section of a configuration.
-// It also reads a member's status. The operator's commands, the agent and the PgBouncer sidecar share it.
+// It also reads a member's status, and the reports that package health assesses.
+// The operator's commands, the agent and the PgBouncer sidecar share it.
 package restclient
 
 import (

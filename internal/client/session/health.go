@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/client/survey"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/explain/story"
 	"github.com/pgregent/regent/internal/health"
@@ -27,7 +27,7 @@ func (a *App) Survey(ctx context.Context, c *config.Config, members []events.Mem
 		a.Env.Log.Warn("the members can't be asked for their health: " + err.Error())
 		return nil
 	}
-	return survey.AskWithAbsent(ctx, client, members)
+	return restclient.SurveyWithAbsent(ctx, client, members)
 }
 
 // Surveyed is a view with its members' reports.
@@ -37,7 +37,7 @@ func (s *Session) Surveyed(ctx context.Context, c Cluster) health.Cluster {
 
 // With combines the view with the members' reports.
 func (c Cluster) With(reports []health.Report) health.Cluster {
-	out := survey.Cluster(c.Name, c.ClusterView, reports)
+	out := restclient.Surveyed(c.Name, c.ClusterView, reports)
 	out.Change = c.Record.Change
 	return out
 }

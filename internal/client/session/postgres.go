@@ -8,14 +8,14 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/pgregent/regent/internal/base/trusted"
+	"github.com/pgregent/regent/internal/base/child"
 )
 
 // FindClient returns the path of one of PostgreSQL's clients. It falls back to the PATH, because binDir may name a version that was
 // removed after an upgrade, or be one that root must not trust.
 func (a *App) FindClient(name, binDir string) (string, error) {
 	dirs := filepath.SplitList(a.Variable("PATH"))
-	if trusted.Binary(filepath.Join(binDir, name)) {
+	if child.Trusted(filepath.Join(binDir, name)) {
 		dirs = append([]string{binDir}, dirs...)
 	}
 	for _, dir := range slices.DeleteFunc(dirs, func(dir string) bool { return !filepath.IsAbs(dir) }) {

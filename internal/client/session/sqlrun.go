@@ -16,13 +16,12 @@ import (
 	"github.com/pgregent/regent/internal/base/pyjson"
 )
 
-// The code below runs an operator's SQL on one server, and gives the values as patronictl prints them. It never sends a
-// statement twice.
-
 // sqlTimeout limits logging in, cancelling and closing. Statements have no timeout.
 const sqlTimeout = 5 * time.Second
 
 // SQLConn is a database session. The caller must close it.
+//
+// It gives the values as patronictl prints them, and never sends a statement twice.
 type SQLConn struct{ pg *pgconn.PgConn }
 
 // OpenSQL logs in by libpq's parameters; its variables and files fill in those that are empty or missing.

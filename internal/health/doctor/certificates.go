@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/certs"
 )
 
 // certificates checks what the members report. It adds this host's files, which the next reload or start would use, and
@@ -25,10 +25,10 @@ func (e *exam) certificates() string {
 			chain = refused.UnverifiedCertificates
 		}
 		if len(used[m.Name]) == 0 {
-			used[m.Name] = certs.InUse([]certs.Use{{Setting: "restapi.certfile", Certificates: chain}})
+			used[m.Name] = config.CertificatesInUse([]config.CertificateUse{{Setting: "restapi.certfile", Certificates: chain}})
 		}
 	}
-	used[e.Config.Name] = slices.Concat(used[e.Config.Name], certs.InUse(e.certificateFiles()))
+	used[e.Config.Name] = slices.Concat(used[e.Config.Name], config.CertificatesInUse(e.certificateFiles()))
 	var ends []time.Time
 	said := map[string]bool{}
 	for _, member := range slices.Sorted(maps.Keys(used)) {
@@ -51,14 +51,14 @@ func (e *exam) certificates() string {
 }
 
 // certificateFiles reads this host's files, and adds a finding for each that it can't read.
-func (e *exam) certificateFiles() []certs.Use {
-	uses, set := certs.Configured(e.Config), e.own().Settings
+func (e *exam) certificateFiles() []config.CertificateUse {
+	uses, set := config.ConfiguredCertificates(e.Config), e.own().Settings
 	if set == nil {
 		set = e.postgres.Parameters
 	}
 	for _, name := range []string{"ssl_cert_file", "ssl_ca_file"} {
 		if path := e.inData(set[name]); set["ssl"] == "on" && path != "" {
-			uses = append(uses, certs.Use{Setting: name, Path: path, Trusted: name == "ssl_ca_file"})
+			uses = append(uses, config.CertificateUse{Setting: name, Path: path, Trusted: name == "ssl_ca_file"})
 		}
 	}
 	for i, u := range uses {

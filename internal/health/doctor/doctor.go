@@ -13,8 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // Level is how bad a finding is.
@@ -136,7 +136,7 @@ func (f *facts) runChecks(skip []string) Report {
 			e.say(OK, "%s", text)
 		}
 		for _, found := range e.found {
-			found.Advice = planned.Advice(f.Config, found.Advice)
+			found.Advice = config.FitAdvice(f.Config, found.Advice)
 			if found.Check == c.name && !slices.Contains(r.Findings, found) {
 				r.Findings = append(r.Findings, found)
 			}

@@ -22,7 +22,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm"
 	"github.com/pgregent/regent/fsm/cutover"
-	"github.com/pgregent/regent/internal/client/survey"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
 )
@@ -449,7 +449,7 @@ func TestTheFindingsAreThoseOfTheAssessmentAndEachIsMadeOnce(t *testing.T) {
 				got = append(got, f.Text)
 			}
 		}
-		for _, p := range health.Assess(survey.Cluster("shop", w.view, w.reports)).Problems {
+		for _, p := range health.Assess(restclient.Surveyed("shop", w.view, w.reports)).Problems {
 			want = append(want, oneLine(fmt.Sprintf("[%s] %s", p.Code, p.Finding())))
 		}
 		slices.Sort(got)

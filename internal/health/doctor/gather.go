@@ -13,7 +13,6 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/client/restclient"
-	"github.com/pgregent/regent/internal/client/survey"
 	"github.com/pgregent/regent/internal/config"
 	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/health"
@@ -130,7 +129,7 @@ func gather(ctx context.Context, p Patient) *facts {
 			work.Go(func() { m.files, m.filesErr = f.askFiles(ctx, m) })
 		}
 	}
-	work.Go(func() { f.reports = survey.AskWithAbsent(ctx, p.Client, f.view.Members) })
+	work.Go(func() { f.reports = restclient.SurveyWithAbsent(ctx, p.Client, f.view.Members) })
 	if f.StoreErr != nil && f.isMember() {
 		work.Go(func() { f.agentsVerdict = askVerdict(ctx, p.Client, p.Config.REST.URL()) })
 	}

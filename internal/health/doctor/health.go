@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/client/survey"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/health"
 )
 
@@ -52,7 +52,7 @@ func (f *facts) assess() health.Assessment {
 			m.server.Complete(&reports[i])
 		}
 	}
-	c := survey.Cluster(f.Config.Scope, f.view, reports)
+	c := restclient.Surveyed(f.Config.Scope, f.view, reports)
 	c.Change = f.change
 	return health.Assess(c)
 }
@@ -61,7 +61,7 @@ func (f *facts) assess() health.Assessment {
 func askVerdict(ctx context.Context, client *http.Client, api string) health.Assessment {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	body, err := survey.Get(ctx, client, api, "/assessment", "")
+	body, err := restclient.Get(ctx, client, api, "/assessment", "")
 	var verdict health.Assessment
 	if err != nil || json.Unmarshal(body, &verdict) != nil {
 		return health.Assessment{}

@@ -11,26 +11,25 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // joinedFiles are the files of `regent join` that should be alike on all members.
 func joinedFiles(cluster string) []string {
-	return []string{render.MemberFile, render.PgBackRestFile(cluster), render.TimerFile}
+	return []string{plan.MemberFile, plan.PgBackRestFile(cluster), plan.TimerFile}
 }
 
 // isJoined reports whether `regent join` has set up this member.
 func (f *facts) isJoined() bool {
-	_, err := os.Lstat(render.RecordFile)
-	return err == nil && f.isMember() && f.Config.Source == render.MemberFile
+	_, err := os.Lstat(plan.RecordFile)
+	return err == nil && f.isMember() && f.Config.Source == plan.MemberFile
 }
 
 // askFiles reads a member's files through its PostgreSQL, so it sees edits that no agent knows of. A missing file is empty.
 func (f *facts) askFiles(ctx context.Context, m *member) (files map[string]string, err error) {
 	var paths []string
-	for _, path := range append(joinedFiles(f.Config.Scope), render.PlannedFile) {
+	for _, path := range append(joinedFiles(f.Config.Scope), plan.PlannedFile) {
 		paths = append(paths, pgconf.QuoteLiteral(path))
 	}
 	err = f.query(ctx, m, "SELECT pg_catalog.json_object_agg(p, pg_catalog.pg_read_file(p, 0::int8, 1000000::int8, true)) "+
@@ -48,8 +47,8 @@ var annotation = regexp.MustCompile(`PGBACKREST_ANNOTATION=\\"[^"]*" `)
 // byRelease matches the differences that come from the release of pgBackRest which each host had when it joined.
 var byRelease = regexp.MustCompile(`^(pgbackrest\.repo1-(block|bundle) [^;]*(; |$))+$`)
 
-func (m *member) planned() (p render.Planned) {
-	_ = yaml.Unmarshal([]byte(m.files[render.PlannedFile]), &p) // an earlier release has left none, and so counts as older
+func (m *member) planned() (p plan.Planned) {
+	_ = yaml.Unmarshal([]byte(m.files[plan.PlannedFile]), &p) // an earlier release has left none, and so counts as older
 	return p
 }
 
@@ -59,7 +58,7 @@ func (e *exam) joinedAlike() {
 	for _, m := range e.members {
 		if m.filesErr != nil {
 			e.say(Note, "the files of %s are not compared with the others': %v", m.Name, m.filesErr).then("see the check members")
-		} else if m.files[render.MemberFile] != "" {
+		} else if m.files[plan.MemberFile] != "" {
 			all = append(all, m)
 		}
 	}
@@ -87,23 +86,23 @@ func (e *exam) joinedAlike() {
 // unplanned describes the differences between two members that cluster.yml doesn't ask for.
 func unplanned(cluster string, a, b *member) (all []string) {
 	x, y := a.planned(), b.planned()
-	ownRules := render.GuardRules()
+	ownRules := plan.GuardRules()
 	for _, rule := range slices.Concat(x.Own.PostgreSQL.HBA, y.Own.PostgreSQL.HBA) {
 		ownRules = append(ownRules, rule.Text)
 	}
 	for _, path := range joinedFiles(cluster) {
 		of := func(m *member) []byte { return annotation.ReplaceAll([]byte(m.files[path]), nil) }
-		for _, d := range spec.CompareFiles(path, of(a), of(b)) {
-			shared, natural := x.Shared.Sets(d.Key) || y.Shared.Sets(d.Key), ofOneHost.MatchString(d.Key) || render.Sized(d.Key)
-			if d.Key == spec.HBA && (len(d.Old) == 0 && len(y.Own.PostgreSQL.HBA) > 0 || len(d.New) == 0 && len(x.Own.PostgreSQL.HBA) > 0) {
+		for _, d := range plan.CompareFiles(path, of(a), of(b)) {
+			shared, natural := x.Shared.Sets(d.Key) || y.Shared.Sets(d.Key), ofOneHost.MatchString(d.Key) || plan.Sized(d.Key)
+			if d.Key == plan.HBA && (len(d.Old) == 0 && len(y.Own.PostgreSQL.HBA) > 0 || len(d.New) == 0 && len(x.Own.PostgreSQL.HBA) > 0) {
 				continue // the other one has its rules from the dynamic configuration
-			} else if d.Key == spec.HBA {
-				d.Old, d.New = spec.Without(d.Old, ownRules), spec.Without(d.New, ownRules)
+			} else if d.Key == plan.HBA {
+				d.Old, d.New = plan.Without(d.Old, ownRules), plan.Without(d.New, ownRules)
 			} else if x.Own.Sets(d.Key) || y.Own.Sets(d.Key) || natural && !shared {
 				continue
 			}
 			only := func(values, others []string) string {
-				return spec.Hide(d.Key, strings.Join(spec.Without(values, others), ", "))
+				return plan.Hide(d.Key, strings.Join(plan.Without(values, others), ", "))
 			}
 			switch here, there := only(d.Old, d.New), only(d.New, d.Old); {
 			case here != there:

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/planned"
 )
 
 // paragraph is a finding as people are shown it, with the findings that follow from it.
@@ -75,7 +75,7 @@ func (e *exam) group(r *Report) {
 		for _, covered := range g.Covers {
 			if i := slices.IndexFunc(e.problems, func(p health.Problem) bool { return e.verdict.IsAt(covered, p) }); i >= 0 {
 				f := e.found[i]
-				f.Advice = planned.Advice(e.Config, f.Advice)
+				f.Advice = config.FitAdvice(e.Config, f.Advice)
 				findings = append(findings, f)
 			}
 		}
@@ -83,7 +83,7 @@ func (e *exam) group(r *Report) {
 			continue
 		}
 		worst := slices.MaxFunc(findings, func(a, b Finding) int { return cmp.Compare(a.Level, b.Level) })
-		cause := Finding{findings[0].Check, worst.Level, oneLine(g.Codes() + " " + g.Finding()), oneLine(planned.Advice(e.Config, g.Remedy))}
+		cause := Finding{findings[0].Check, worst.Level, oneLine(g.Codes() + " " + g.Finding()), oneLine(config.FitAdvice(e.Config, g.Remedy))}
 		r.groups, r.grouped = append(r.groups, paragraph{Finding: cause, effects: g.Effects}), append(r.grouped, findings...)
 	}
 }

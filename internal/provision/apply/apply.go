@@ -24,7 +24,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // CodeDiffers is the exit code of a check that has found a difference.
@@ -71,7 +70,7 @@ type cluster struct {
 	*plan.Draft
 	// The next draft gets these: the round of a rotation, the settings to take over, what is pending, and the shutting out.
 	round    int
-	adopts   func(*spec.Cluster)
+	adopts   func(*plan.Cluster)
 	pending  *plan.Pending
 	shutsOut bool
 	// hosts are all that the plan has, and staying their addresses. leaving and formerClients are those that it has had.
@@ -320,7 +319,7 @@ func (r *run) settle() error {
 		})
 		if err == nil && (c.Cluster.CloneOf != nil && c.exists() || len(c.lockedOut) > 0) { // a clone's bundles lose the original's keys
 			request := plan.Reread(c.Cluster.Name, c.dir)
-			request.Now, request.Options, request.FormerUsers = r.app.Env.Now(), func(c *spec.Cluster) { c.CloneOf = nil }, c.lockedOut
+			request.Now, request.Options, request.FormerUsers = r.app.Env.Now(), func(c *plan.Cluster) { c.CloneOf = nil }, c.lockedOut
 			_, err = plan.Apply(request)
 		}
 		if err != nil {

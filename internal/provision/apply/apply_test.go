@@ -9,7 +9,6 @@ import (
 
 	"github.com/pgregent/regent/internal/provision/apply"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
@@ -29,7 +28,7 @@ func newPasswords(joins string) string {
 
 func (w *world) addNetwork() {
 	w.init(func(r *plan.Request) {
-		r.Options = func(c *spec.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }
+		r.Options = func(c *plan.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }
 	})
 }
 
@@ -37,13 +36,13 @@ func (w *world) renew() { w.init(func(r *plan.Request) { r.Renew = true }) }
 
 func (w *world) moveBackups() { w.edit("cluster.yml", "/srv/backup", "/srv/new") }
 
-func (w *world) swap(add []spec.Host, remove ...string) {
+func (w *world) swap(add []plan.Host, remove ...string) {
 	w.init(func(r *plan.Request) { r.Hosts, r.Remove = add, remove })
 }
 
 func (w *world) replaceADeadHost() {
 	*w.machines[pg(3).Address] = machine{down: true}
-	w.swap([]spec.Host{pg(4)}, "pg3")
+	w.swap([]plan.Host{pg(4)}, "pg3")
 }
 
 // changes are what a user does, and the requests that an undisturbed run makes for it.
@@ -59,13 +58,13 @@ var changes = []struct {
 		"set-passwords replicator shop, " + joinAll},
 	{"a parameter with a restart", func(w *world) { w.edit("cluster.yml", `\z`, "postgresql: {parameters: {shared_buffers: 1GB}}\n") },
 		apply.Options{Restart: true}, "restart"},
-	{"a new host for the leader", func(w *world) { w.swap([]spec.Host{pg(4)}, "pg1") }, plain,
+	{"a new host for the leader", func(w *world) { w.swap([]plan.Host{pg(4)}, "pg1") }, plain,
 		"join clients, join pg2, join pg3, join pg4, step-down pg1, take-vote pg1, retire pg1, remove pg1" +
 			newPasswords("join pg3, join pg4, join pg2")},
 	{"a new host for a dead one", (*world).replaceADeadHost, plain,
 		"join clients, join pg2, join pg1, join pg4, take-vote pg3, remove pg3" + newPasswords("join pg2, join pg4, join pg1")},
 	{"a blank host in a dead one's place", func(w *world) { delete(w.machines, pg(3).Address) }, plain, "take-vote pg3, remove pg3, join pg3"},
-	{"a member at another address", func(w *world) { w.swap([]spec.Host{{Name: "pg3", Address: pg(4).Address}}) }, plain,
+	{"a member at another address", func(w *world) { w.swap([]plan.Host{{Name: "pg3", Address: pg(4).Address}}) }, plain,
 		"join clients, join pg2, join pg1, take-vote pg3, retire pg3, remove pg3, join pg3" + newPasswords("join pg2, join pg3, join pg1")},
 	{"a move of the backups", (*world).moveBackups, plain, joinAll + ", back-up-moved, end-move pg1, end-move pg2, end-move pg3"},
 	{"a rotation", func(*world) {}, rotate, joinAll + ", join pg2, join pg3, join pg1, " + joinAll},
@@ -211,12 +210,12 @@ func TestOnlyAHostThatHasLeftThePlanIsRemoved(t *testing.T) {
 		w.expect(plain, 0, "stranger is in the cluster, but not in the plan")
 		w.expect(check, apply.CodeDiffers)
 		delete(w.seats, "stranger")
-		w.swap([]spec.Host{pg(4)}, "pg3")
-		w.swap([]spec.Host{pg(3)}, "pg4") // a change of mind
+		w.swap([]plan.Host{pg(4)}, "pg3")
+		w.swap([]plan.Host{pg(3)}, "pg4") // a change of mind
 		w.expect(plain, 0)
 		w.never(slices.ContainsFunc(w.log, func(line string) bool { return strings.HasSuffix(line, "e pg3") }), "pg3 has lost something")
 
-		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.swap([]plan.Host{pg(4)}, "pg3")
 		w.log = nil
 		w.expect(rotate, 1, "round 2 would cut pg3 off before pg4 can join")
 		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "pg3 still runs")
@@ -293,7 +292,7 @@ func TestBackupsMoveOnlyWithAllMembers(t *testing.T) {
 		w.created()
 		w.moveBackups()
 		w.expect(apply.Options{Skip: []string{"pg2"}}, 1, "take pg2 out of the plan")
-		w.swap([]spec.Host{pg(4)})
+		w.swap([]plan.Host{pg(4)})
 		w.expect(plain, 1, "take pg4 out of the plan")
 		w.expectLog("")
 	})
@@ -311,8 +310,8 @@ func TestBackupsDoNotMoveIntoAnotherClustersArchive(t *testing.T) {
 func TestACloneThatExistsIsNotClonedAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		original := plan.Reread("first", filepath.Join(w.dir, "../first"))
-		original.Now, original.Hosts = time.Now(), []spec.Host{pg(9)}
-		original.Options = func(c *spec.Cluster) { c.Backups.To = "/srv/first" }
+		original.Now, original.Hosts = time.Now(), []plan.Host{pg(9)}
+		original.Options = func(c *plan.Cluster) { c.Backups.To = "/srv/first" }
 		if _, err := plan.Apply(original); err != nil {
 			t.Fatal(err)
 		}

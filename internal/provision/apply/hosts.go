@@ -14,7 +14,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 type kind int
@@ -28,7 +28,7 @@ const (
 
 // host is one of the plan, or one that leaves it. An application's or Prometheus's has its destination as its name.
 type host struct {
-	spec.Host
+	plan.Host
 	kind    kind
 	skipped bool
 	// conn is nil if the host is skipped, or if unreachable says why.
@@ -47,7 +47,7 @@ type host struct {
 	later bool
 }
 
-func newHost(h spec.Host) *host {
+func newHost(h plan.Host) *host {
 	if h.Witness {
 		return &host{Host: h, kind: witness}
 	}
@@ -124,7 +124,7 @@ func (r *run) checkSkip() error {
 		known = slices.Concat(known, names(c.hosts), names(c.leaving), names(c.formerClients))
 	}
 	for _, name := range r.Skip {
-		if name != spec.Clients && !slices.Contains(known, name) {
+		if name != plan.Clients && !slices.Contains(known, name) {
 			return fmt.Errorf("--skip %s: the plan has only %s", name, join(known))
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/remote"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -56,7 +55,7 @@ func (r *run) patchSteps() (steps []string) {
 		steps = append(steps, "Go on with the patch day that began at "+p.Begun.In(r.app.Env.Now().Location()).Format(time.DateTime)+".")
 	}
 	if len(left) > 0 {
-		steps = append(steps, fmt.Sprintf("Run `%s` on %s, and reboot each.", spec.Hide("", r.Patch), join(names(left))))
+		steps = append(steps, fmt.Sprintf("Run `%s` on %s, and reboot each.", plan.Hide("", r.Patch), join(names(left))))
 	}
 	switch {
 	case len(c.members()) == 1:

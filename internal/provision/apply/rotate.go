@@ -10,7 +10,6 @@ import (
 
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // firstRound returns the round for the first draft, or 0 for the one that the directory has. It notes those that follow.
@@ -95,7 +94,7 @@ func (r *run) planAgain(c *cluster, round int) error {
 	}
 	now := d.Cluster
 	now.ShutOut = c.Cluster.ShutOut
-	if !bytes.Equal(spec.Encode("", now), spec.Encode("", c.Cluster)) {
+	if !bytes.Equal(plan.Encode("", now), plan.Encode("", c.Cluster)) {
 		return fmt.Errorf("the plan in %s has changed while this command was running", c.dir)
 	}
 	c.Draft = d
@@ -125,7 +124,7 @@ func (r *run) lockout(round int) error {
 // checkClients stops while there is a sign of clients that the first round has not reached.
 func (r *run) checkClients(ctx context.Context) error {
 	first := r.clusters[0]
-	if slices.Contains(r.Skip, spec.Clients) || first.SameAuthority {
+	if slices.Contains(r.Skip, plan.Clients) || first.SameAuthority {
 		return nil
 	}
 	var connected, known []string
@@ -142,12 +141,12 @@ func (r *run) checkClients(ctx context.Context) error {
 		}
 	}
 	sign := "the plan lists no app_hosts"
-	if strangers := slices.Compact(slices.Sorted(slices.Values(spec.Without(connected, known)))); len(strangers) > 0 {
+	if strangers := slices.Compact(slices.Sorted(slices.Values(plan.Without(connected, known)))); len(strangers) > 0 {
 		sign = "clients are connected from " + join(strangers) + ", which the plan does not list"
 	} else if len(first.Cluster.AppHosts) > 0 {
 		return nil
 	}
 	return halt{fmt.Errorf("round 2 would lock out every client that lacks the new authority, and %s.\n"+
 		"Add their hosts with `regent init %s --app-hosts`, and repeat the command. Or give them both authorities "+
-		"(tar -xf %s ca.crt), and repeat it with --skip %s", sign, r.Name, filepath.Join(first.dir, spec.Clients+".tar"), spec.Clients)}
+		"(tar -xf %s ca.crt), and repeat it with --skip %s", sign, r.Name, filepath.Join(first.dir, plan.Clients+".tar"), plan.Clients)}
 }

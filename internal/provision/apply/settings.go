@@ -15,8 +15,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // observe reads the cluster's state, its record, and what each member's PostgreSQL runs with. Without the DCS, the members'
@@ -66,7 +64,7 @@ func (r *run) adopt(c *cluster) (bool, error) {
 	if c.owns() {
 		current = nil
 	}
-	c.adopts = func(described *spec.Cluster) { c.adopted, failure = record.Adopt(described, current, members) }
+	c.adopts = func(described *plan.Cluster) { c.adopted, failure = record.Adopt(described, current, members) }
 	c.adopts(new(c.Cluster))
 	if failure != nil || len(c.adopted) == 0 {
 		return false, failure
@@ -80,10 +78,10 @@ func (r *run) adopt(c *cluster) (bool, error) {
 }
 
 // planned is the dynamic configuration of the plan. A library stays while an extension needs it, also if the plan has lost that.
-func (c *cluster) planned() spec.Tree {
-	t := render.Dynamic(c.Cluster, c.record.Without, c.catalog.Libraries)
+func (c *cluster) planned() plan.Tree {
+	t := plan.Dynamic(c.Cluster, c.record.Without, c.catalog.Libraries)
 	for _, v := range c.catalog.Parameters {
-		if key := spec.Parameters + "." + v.Name; t[key] == "" && c.state.Dynamic[key] != "" {
+		if key := plan.Parameters + "." + v.Name; t[key] == "" && c.state.Dynamic[key] != "" {
 			t.Set(key, v.Text)
 		}
 	}
@@ -94,14 +92,14 @@ var slotKey = regexp.MustCompile(`^(slots\.|ignore_slots$)`)
 
 // lingers reports whether a parameter is moving from the dynamic configuration into the files, and a member's lacks it.
 func (c *cluster) lingers(key string) bool {
-	return strings.HasPrefix(key, spec.Parameters) && c.Cluster.Sets(key) && slices.ContainsFunc(c.members(), func(h *host) bool {
+	return strings.HasPrefix(key, plan.Parameters) && c.Cluster.Sets(key) && slices.ContainsFunc(c.members(), func(h *host) bool {
 		return !h.New && !slices.Contains(h.server.Overrides, key)
 	})
 }
 
 // wanted is planned with what lingers, and with the slots that were changed behind its back, which are also returned.
 // Undoing that would drop a slot.
-func (c *cluster) wanted() (t spec.Tree, kept []string) {
+func (c *cluster) wanted() (t plan.Tree, kept []string) {
 	t = c.planned()
 	for _, key := range c.state.Dynamic.Keys() {
 		if slotKey.MatchString(key) && !t.Same(c.state.Dynamic, key) && t.Same(c.record.Settings, key) {
@@ -125,8 +123,8 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 		if !c.owns() || current.Same(wanted, key) || current.Same(c.record.Settings, key) || wanted[key] == "" && c.Cluster.Sets(key) {
 			continue
 		}
-		says := func(t spec.Tree) string { return cmp.Or(spec.Hide(key, t.Text(key)), "not set") }
-		if key == spec.HBA {
+		says := func(t plan.Tree) string { return cmp.Or(plan.Hide(key, t.Text(key)), "not set") }
+		if key == plan.HBA {
 			behind = append(behind, "the dynamic configuration has other rules of pg_hba")
 			continue
 		}
@@ -136,9 +134,9 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 	for _, g := range grouped(c.helpers(), c.undoneOn) {
 		behind = append(behind, g.text+", on "+join(g.hosts))
 	}
-	lines, takenAway = render.Differences(current, wanted)
-	if wanted[spec.HBA] == "" { // the files get the rules
-		takenAway = slices.DeleteFunc(takenAway, func(text string) bool { return strings.HasPrefix(text, spec.HBA) })
+	lines, takenAway = plan.DynamicDifferences(current, wanted)
+	if wanted[plan.HBA] == "" { // the files get the rules
+		takenAway = slices.DeleteFunc(takenAway, func(text string) bool { return strings.HasPrefix(text, plan.HBA) })
 	}
 	return lines, takenAway, behind
 }
@@ -147,7 +145,7 @@ func (c *cluster) settingChanges() (lines, takenAway, behind []string) {
 func (c *cluster) undoneOn(h *host) (texts []string) {
 	for _, key := range slices.Sorted(maps.Keys(h.server.System)) {
 		if c.ownsOn(h) {
-			texts = append(texts, key+" is "+spec.Hide(key, h.server.System[key])+" by ALTER SYSTEM")
+			texts = append(texts, key+" is "+plan.Hide(key, h.server.System[key])+" by ALTER SYSTEM")
 		}
 	}
 	for _, address := range h.server.Intruders {
@@ -162,7 +160,7 @@ func (c *cluster) findRestarts() {
 	for _, h := range c.helpers() {
 		changed := slices.Clone(h.Parameters)
 		for _, key := range wanted.Keys(c.state.Dynamic, h.server.System) {
-			name, is := strings.CutPrefix(key, spec.Parameters+".")
+			name, is := strings.CutPrefix(key, plan.Parameters+".")
 			_, undone := h.server.System[key]
 			if is && (undone || !wanted.Same(c.state.Dynamic, key) && !slices.Contains(h.server.Overrides, key) && c.state.Dynamic != nil) {
 				changed = append(changed, name)
@@ -170,7 +168,7 @@ func (c *cluster) findRestarts() {
 		}
 		h.restart = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(changed))), func(name string) bool {
 			has, atStart := h.server.AtStart[name]
-			gets := cmp.Or(h.Host.PostgreSQL.Parameters.Get(name), wanted.Text(spec.Parameters+"."+name))
+			gets := cmp.Or(h.Host.PostgreSQL.Parameters.Get(name), wanted.Text(plan.Parameters+"."+name))
 			return !atStart || gets != "" && gets == has
 		})
 	}
@@ -182,11 +180,11 @@ func (c *cluster) loweredLimit() string {
 	if leader == nil {
 		return c.state.LoweredLimit
 	}
-	wanted := render.Dynamic(c.Cluster, nil, nil)
+	wanted := plan.Dynamic(c.Cluster, nil, nil)
 	for _, name := range leader.restart {
 		has, _ := strconv.Atoi(leader.server.AtStart[name]) // a limit is a number
 		// Without a value it returns to its default, which is seldom the higher one.
-		if gets, _ := strconv.Atoi(wanted.Text(spec.Parameters + "." + name)); slices.Contains(rolling.Limits, name) && gets < has {
+		if gets, _ := strconv.Atoi(wanted.Text(plan.Parameters + "." + name)); slices.Contains(rolling.Limits, name) && gets < has {
 			return name
 		}
 	}
@@ -217,7 +215,7 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 	if len(lines) > 0 {
 		r.app.Println("Changing the dynamic configuration.")
 	}
-	if len(lines)+len(behind) > 0 || next[spec.RecordKey] != was[spec.RecordKey] {
+	if len(lines)+len(behind) > 0 || next[plan.RecordKey] != was[plan.RecordKey] {
 		if _, err := r.do(ctx, c.asked, onhost.Request{Verb: onhost.Share, Was: was, Dynamic: next}); err != nil {
 			return err
 		}
@@ -236,7 +234,7 @@ func (r *run) share(ctx context.Context, c *cluster) error {
 }
 
 // settle returns the first member's refusal of a rule.
-func (c *cluster) settle(ctx context.Context, dynamic spec.Tree) (refusal string, err error) {
+func (c *cluster) settle(ctx context.Context, dynamic plan.Tree) (refusal string, err error) {
 	running := those(c.helpers(), func(h *host) bool { return h.server.Down == "" })
 	err = all(running, func(h *host) error {
 		reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Settle, Dynamic: dynamic, Names: c.Cluster.ShutOut})
@@ -282,10 +280,10 @@ func (r *run) afterJoins(ctx context.Context, c *cluster) error {
 }
 
 // takeBack is for a value that only a running PostgreSQL can check. No member would start with it.
-func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, refusal string) error {
+func (r *run) takeBack(ctx context.Context, c *cluster, was, next plan.Tree, refusal string) error {
 	former, _ := was.Split()
-	if record := was[spec.RecordKey]; record != "" {
-		former[spec.RecordKey] = record
+	if record := was[plan.RecordKey]; record != "" {
+		former[plan.RecordKey] = record
 	}
 	_, err := r.do(ctx, c.asked, onhost.Request{Verb: onhost.Share, Was: next, Dynamic: former})
 	if err == nil {
@@ -302,9 +300,9 @@ func (r *run) takeBack(ctx context.Context, c *cluster, was, next spec.Tree, ref
 func (c *cluster) compareCatalog(ctx context.Context) error {
 	h := c.answering()
 	if h == nil {
-		c.catalog.Libraries = spec.LibrariesIn(c.state.Dynamic.Text(render.Preload))
+		c.catalog.Libraries = plan.LibrariesIn(c.state.Dynamic.Text(plan.Preload))
 		if slices.Contains(c.catalog.Libraries, "pg_cron") {
-			c.catalog.Parameters = spec.Values{{Name: spec.CronDatabase, Text: c.state.Dynamic.Text(spec.Parameters + "." + spec.CronDatabase)}}
+			c.catalog.Parameters = plan.Values{{Name: plan.CronDatabase, Text: c.state.Dynamic.Text(plan.Parameters + "." + plan.CronDatabase)}}
 		}
 		return nil
 	}

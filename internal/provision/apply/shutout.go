@@ -13,7 +13,6 @@ import (
 
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // A host that leaves the plan may be down, or keep a copy of its files. So the cluster changes, and not only the host: PostgreSQL
@@ -56,32 +55,32 @@ func (r *run) findLeavers(ctx context.Context, c *cluster) (err error) {
 	r.dialAll(ctx, c, those(c.formerClients, func(h *host) bool { return !h.skipped }))
 	planned := c.addressesOf(those(c.hosts, (*host).isClient))
 	for _, h := range c.formerClients {
-		if len(spec.Without(h.id.Seen.Addresses, planned)) < len(h.id.Seen.Addresses) {
+		if len(plan.Without(h.id.Seen.Addresses, planned)) < len(h.id.Seen.Addresses) {
 			h.hangUp()
 			h.id, h.unreachable = onhost.Identity{}, fmt.Errorf("%s now leads to a host of the plan", h.Name)
 		}
 	}
 	c.staying = c.addressesOf(c.hosts)
 	for _, h := range those(c.hosts, func(h *host) bool { return h.conn == nil && len(p.ShutOut) > 0 }) {
-		c.staying = append(c.staying, lookUp(ctx, cmp.Or(h.Address, spec.Server(h.Name, "ssh").Hostname()))...)
+		c.staying = append(c.staying, lookUp(ctx, cmp.Or(h.Address, plan.Server(h.Name, "ssh").Hostname()))...)
 	}
 	for i, l := range p.ShutOut {
 		if l.Client && len(l.Addresses) == 0 { // no run has reached it
 			at := slices.Index(names(c.formerClients), l.Name)
 			l.Addresses = slices.Clone(c.formerClients[at].id.Seen.Addresses)
-			if ip := net.ParseIP(spec.Server(l.Name, "ssh").Hostname()); ip.IsGlobalUnicast() && len(l.Addresses) == 0 {
+			if ip := net.ParseIP(plan.Server(l.Name, "ssh").Hostname()); ip.IsGlobalUnicast() && len(l.Addresses) == 0 {
 				l.Addresses = []string{ip.String()}
 			}
 			if len(l.Addresses) == 0 {
 				c.unplaced = append(c.unplaced, l.Name)
 			}
 		}
-		p.ShutOut[i].Addresses = spec.Without(l.Addresses, c.staying)
+		p.ShutOut[i].Addresses = plan.Without(l.Addresses, c.staying)
 	}
 	if err := c.spareClients(ctx, p.ShutOut); err != nil {
 		return err
 	}
-	if len(p.ShutOut)+len(p.Removed) > 0 || len(spec.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
+	if len(p.ShutOut)+len(p.Removed) > 0 || len(plan.Without(c.Cluster.ShutOut, c.staying)) < len(c.Cluster.ShutOut) {
 		c.pending = &p
 		c.Draft, err = r.draft(c)
 	}
@@ -98,18 +97,18 @@ func (c *cluster) spareClients(ctx context.Context, leavers []plan.Leaver) error
 		}
 	}
 	for i, l := range leavers {
-		doubtful := spec.Without(l.Addresses, decided)
+		doubtful := plan.Without(l.Addresses, decided)
 		for _, h := range those(c.helpers(), func(h *host) bool { return h.server.Down == "" && len(doubtful) > 0 }) {
 			reply, err := h.ask(ctx, onhost.Request{Verb: onhost.Clients})
 			if err != nil {
 				return err
 			}
-			inUse := spec.Without(doubtful, spec.Without(doubtful, reply.Names))
-			if len(spec.Without(inUse, c.Cluster.Clients)) > 0 {
+			inUse := plan.Without(doubtful, plan.Without(doubtful, reply.Names))
+			if len(plan.Without(inUse, c.Cluster.Clients)) > 0 {
 				return fmt.Errorf("%s does not answer at %s, but applications are connected from there, so that address may have changed hands. "+
 					"In cluster.yml, add it to `shut_out` to reject them, or to `clients` to let them stay", l.Name, join(inUse))
 			}
-			leavers[i].Addresses = spec.Without(leavers[i].Addresses, inUse)
+			leavers[i].Addresses = plan.Without(leavers[i].Addresses, inUse)
 		}
 	}
 	return nil
@@ -143,7 +142,7 @@ func (c *cluster) asLeaver(ctx context.Context, old *host) (plan.Leaver, bool) {
 func (c *cluster) findFormerClients(p *plan.Pending) error {
 	clients, last := those(c.hosts, (*host).isClient), c.record.Cluster()
 	stays := func(name string, h plan.AppliedHost) bool {
-		return slices.Contains(names(clients), name) || len(spec.Without(h.Addresses, c.addressesOf(clients))) < len(h.Addresses)
+		return slices.Contains(names(clients), name) || len(plan.Without(h.Addresses, c.addressesOf(clients))) < len(h.Addresses)
 	}
 	p.ShutOut = slices.DeleteFunc(slices.Clone(p.ShutOut), func(l plan.Leaver) bool { return l.Client && stays(l.Name, l.AppliedHost) })
 	for _, name := range slices.Sorted(maps.Keys(c.record.Hosts)) {
@@ -193,7 +192,7 @@ func (r *run) whyNoRotation() string {
 
 // checkStrangers refuses to replace passwords that somebody outside the plan is seen to use.
 func (r *run) checkStrangers(ctx context.Context, c *cluster) error {
-	if !c.Pending.Exposed || !c.replacesPasswords() || c.shared || r.whyNoRotation() != "" || slices.Contains(r.Skip, spec.Clients) {
+	if !c.Pending.Exposed || !c.replacesPasswords() || c.shared || r.whyNoRotation() != "" || slices.Contains(r.Skip, plan.Clients) {
 		return nil
 	}
 	var known, hostnames, strangers []string
@@ -211,7 +210,7 @@ func (r *run) checkStrangers(ctx context.Context, c *cluster) error {
 		if err != nil {
 			return err
 		}
-		strangers = append(strangers, spec.Without(reply.Names, known)...)
+		strangers = append(strangers, plan.Without(reply.Names, known)...)
 	}
 	for _, pool := range c.state.Pools {
 		if hostname, _, _ := strings.Cut(pool, " "); !slices.Contains(hostnames, hostname) {
@@ -223,7 +222,7 @@ func (r *run) checkStrangers(ctx context.Context, c *cluster) error {
 	}
 	return fmt.Errorf("the new passwords would lock out %s, which the plan lacks. Keep a standby cluster's directory beside this one. "+
 		"Or add --skip %s, and then give them the new `superuser`, `replication` or `rest`",
-		join(slices.Compact(slices.Sorted(slices.Values(strangers)))), spec.Clients)
+		join(slices.Compact(slices.Sorted(slices.Values(strangers)))), plan.Clients)
 }
 
 // exposure says why a former host still knows passwords after this run, or is empty.
@@ -337,8 +336,8 @@ func (r *run) endShutOut(ctx context.Context, begun bool) error {
 // amend gives a request what this run has found out, and has yet to write.
 func (c *cluster) amend(request *plan.Request) {
 	request.ShutsOut = c.shutsOut
-	request.Options = func(described *spec.Cluster) {
-		described.ShutOut = spec.Without(described.ShutOut, c.staying)
+	request.Options = func(described *plan.Cluster) {
+		described.ShutOut = plan.Without(described.ShutOut, c.staying)
 		if c.adopts != nil {
 			c.adopts(described)
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/provision/apply"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestAnAddressThatAPlannedHostHasNowIsNotRejected(t *testing.T) {
@@ -13,7 +13,7 @@ func TestAnAddressThatAPlannedHostHasNowIsNotRejected(t *testing.T) {
 		w.created()
 		address := pg(3).Address
 		*w.machines[address] = machine{down: true}
-		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.swap([]plan.Host{pg(4)}, "pg3")
 		w.edit("cluster.yml", appHost, appHost+", ops@"+address)
 		w.expect(apply.Options{Skip: []string{"ops@" + address}}, 0)
 		w.never(w.rejects(address), "an application's host is rejected")
@@ -26,7 +26,7 @@ func TestAnAddressFromWhichApplicationsConnectNeedsADecision(t *testing.T) {
 			w.created()
 			address := pg(3).Address
 			*w.machines[address], w.client = machine{down: true}, address
-			w.swap([]spec.Host{pg(4)}, "pg3")
+			w.swap([]plan.Host{pg(4)}, "pg3")
 			w.expect(plain, 1, "may have changed hands", "Nothing was changed")
 			w.edit("cluster.yml", `(?m)^clients:.*\n|\z`, "")
 			w.edit("cluster.yml", `\z`, key+": ["+address+"]\n")
@@ -41,8 +41,8 @@ func TestAMistypedAddressIsNotRejected(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.createdEarlier(`{}`)
 		w.machine("10.0.0.31").down = true
-		w.swap([]spec.Host{{Name: "pg3", Address: "10.0.0.31"}})
-		w.swap([]spec.Host{pg(3)})
+		w.swap([]plan.Host{{Name: "pg3", Address: "10.0.0.31"}})
+		w.swap([]plan.Host{pg(3)})
 		w.expect(plain, 0, "The cluster shop is as planned.")
 		w.never(w.rejects("10.0.0.31"), "a stranger is rejected")
 	})
@@ -52,7 +52,7 @@ func TestADeadMemberIsShutOutAtATakeover(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.createdEarlier(`{}`)
 		w.machines[pg(3).Address].down = true
-		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.swap([]plan.Host{pg(4)}, "pg3")
 		w.expect(plain, 0, "The cluster shop is as planned.")
 		w.expectShutOut(pg(3).Address)
 	})

@@ -11,7 +11,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/apply"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // slowConn takes as long as a host: 0.3 s for its checks or a change, and 50 ms for any other request.
@@ -32,7 +31,7 @@ func (c slowConn) Call(ctx context.Context, request, reply any, out, errs io.Wri
 func BenchmarkAHundredHosts(b *testing.B) {
 	w := newWorld(b, filepath.Join(b.TempDir(), "shop"))
 	w.init(func(r *plan.Request) {
-		r.Options = func(c *spec.Cluster) {
+		r.Options = func(c *plan.Cluster) {
 			for i := range 99 {
 				c.AppHosts = append(c.AppHosts, fmt.Sprint("10.0.1.", i+1))
 			}

@@ -12,8 +12,6 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // step prints a heading, and has a host do a request.
@@ -104,7 +102,7 @@ func (r *run) joinAll(ctx context.Context, c *cluster) error {
 
 // isQuick reports whether a join restarts no agent.
 func (h *host) isQuick() bool {
-	return h.isClient() || slices.Equal(h.Changes, []string{render.LoginsFile})
+	return h.isClient() || slices.Equal(h.Changes, []string{plan.LoginsFile})
 }
 
 // joinTogether joins on several hosts at once, and prints each one's output when all have ended.
@@ -306,7 +304,7 @@ func (r *run) restart(ctx context.Context, c *cluster) error {
 	expected := names(those(c.hosts, func(h *host) bool { return h.expectsRestart }))
 	for begun := time.Now(); r.Restart || len(expected) > 0; {
 		c.look(ctx)
-		if len(spec.Without(expected, c.state.PendingRestart)) == 0 || time.Since(begun) > noticeWait {
+		if len(plan.Without(expected, c.state.PendingRestart)) == 0 || time.Since(begun) > noticeWait {
 			break
 		}
 		if err := routines.Wait(ctx, 300*time.Millisecond); err != nil {

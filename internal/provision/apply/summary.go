@@ -8,7 +8,6 @@ import (
 
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // summarize prints what the run would do, and reports whether that is anything.
@@ -147,7 +146,7 @@ func (c *cluster) toRestart() []string {
 	return names(those(c.members(), func(h *host) bool { return len(h.restart) > 0 || slices.Contains(c.state.PendingRestart, h.Name) }))
 }
 
-func isSynchronous(t spec.Tree) bool { return cmp.Or(t.Text("synchronous_mode"), "off") != "off" }
+func isSynchronous(t plan.Tree) bool { return cmp.Or(t.Text("synchronous_mode"), "off") != "off" }
 
 func (r *run) warningsOf(c *cluster) (all []string) {
 	for _, g := range grouped(c.hosts, func(h *host) []string { return h.warnings }) {
@@ -166,7 +165,7 @@ func (r *run) warningsOf(c *cluster) (all []string) {
 	}
 	all = append(all, c.drift...)
 	if c.exists() {
-		c.UnplannedUsers = spec.Without(c.UnplannedUsers, c.catalog.Leavers)
+		c.UnplannedUsers = plan.Without(c.UnplannedUsers, c.catalog.Leavers)
 		all = append(all, c.Cautions()...)
 	}
 	for _, h := range those(c.hosts, func(h *host) bool { return h.skipped }) {
@@ -220,7 +219,7 @@ func (r *run) rotationWarnings() (all []string) {
 		return []string{"your own authority stays, and so do all its certificates. To replace it, first run `regent init " + r.Name +
 			" --rotate 1` with the --ca-cert and --ca-key of another root."}
 	}
-	if slices.Contains(r.Skip, spec.Clients) {
+	if slices.Contains(r.Skip, plan.Clients) {
 		all = append(all, "a client outside the plan cannot connect after round 2, unless you have given it the new ca.crt.")
 	}
 	if first.RoundBefore != first.Round {

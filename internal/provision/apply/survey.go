@@ -12,8 +12,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -204,7 +202,7 @@ func (c *cluster) choosePasswords(ctx context.Context) error {
 	}
 	c.roles = reply.Names
 	if !c.state.Standby { // it can't tell whether the primary has set them
-		c.roles = slices.Concat(c.roles, spec.Without(reply.Unknown, spec.Without(reply.Unknown, changed)))
+		c.roles = slices.Concat(c.roles, plan.Without(reply.Unknown, plan.Without(reply.Unknown, changed)))
 	}
 	switch roles := join(c.roles); {
 	case len(c.roles) == 0:
@@ -233,11 +231,11 @@ func (r *run) findDrift(c *cluster) {
 		}
 	}
 	present := slices.Concat(c.state.Members, c.state.Servers)
-	note(spec.Without(present, names(slices.Concat(c.hosts, c.leaving))),
+	note(plan.Without(present, names(slices.Concat(c.hosts, c.leaving))),
 		"%s is in the cluster, but not in the plan. Add it with `regent init`, or stop it and run `regent remove --member`.")
 	settled := those(c.hosts, func(h *host) bool { return h.hasJoined(c) && len(h.Changes) == 0 })
 	if c.Cluster.Store() == "raft" {
-		note(spec.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
+		note(plan.Without(names(those(settled, func(h *host) bool { return h.Voter })), c.state.Voters),
 			"somebody has removed the vote of %s. To give it back, stop Regent there, delete /var/lib/regent/raft, and repeat the command.")
 		note(names(those(settled, func(h *host) bool { return !h.Voter && slices.Contains(c.state.Voters, h.Name) })),
 			"%s has a vote, but not in the plan. Set `voter: true` in cluster.yml, or run `regent raft member remove`.")
@@ -261,8 +259,8 @@ func (r *run) findDrift(c *cluster) {
 		note(c.catalog.Waiting, "the extension %s is created after a restart of PostgreSQL. --restart does that.")
 	}
 	if c.answering() == nil {
-		planned := spec.LibrariesIn(render.Dynamic(c.Cluster, c.record.Without, nil).Text(render.Preload))
-		note(spec.Without(c.catalog.Libraries, planned),
+		planned := plan.LibrariesIn(plan.Dynamic(c.Cluster, c.record.Without, nil).Text(plan.Preload))
+		note(plan.Without(c.catalog.Libraries, planned),
 			"%s stays preloaded until PostgreSQL can tell that no extension needs it. If it prevents a start, use `regent edit-config`.")
 	}
 	note(c.unplaced, "the address of %s is unknown, so it keeps its access. Add that address to shut_out in cluster.yml.")
@@ -274,7 +272,7 @@ func (r *run) findDrift(c *cluster) {
 
 // checkLibraries matters because a skipped member gets the list by itself, and would not start without a library of it.
 func (c *cluster) checkLibraries() error {
-	added := spec.Without(pgconf.LibraryList(c.planned().Text(render.Preload)), pgconf.LibraryList(c.state.Dynamic.Text(render.Preload)))
+	added := plan.Without(pgconf.LibraryList(c.planned().Text(plan.Preload)), pgconf.LibraryList(c.state.Dynamic.Text(plan.Preload)))
 	skipped := those(c.members(), func(h *host) bool { return h.skipped })
 	if c.state.Dynamic == nil || !c.owns() || len(added) == 0 || len(skipped) == 0 {
 		return nil
@@ -285,7 +283,7 @@ func (c *cluster) checkLibraries() error {
 
 // pendingRestart warns of the members that wait for a restart, unless the run has done so, and says how to do it.
 func (c *cluster) pendingRestart() []string {
-	waiting := spec.Without(c.state.PendingRestart, c.advised)
+	waiting := plan.Without(c.state.PendingRestart, c.advised)
 	if len(waiting) == 0 {
 		return nil
 	}
@@ -294,7 +292,7 @@ func (c *cluster) pendingRestart() []string {
 }
 
 // successorOf returns the planned host that has the name or the address of one that leaves.
-func (c *cluster) successorOf(old spec.Host) *host {
+func (c *cluster) successorOf(old plan.Host) *host {
 	for _, h := range c.hosts {
 		if !h.isClient() && (h.Name == old.Name || h.Address == old.Address) {
 			return h

@@ -11,13 +11,11 @@ import (
 	"github.com/pgregent/regent/internal/provision/apply"
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
-	workMem = spec.Parameters + ".work_mem"
-	fsync   = spec.Parameters + ".fsync"
+	workMem = plan.Parameters + ".work_mem"
+	fsync   = plan.Parameters + ".fsync"
 )
 
 func (w *world) expectSetting(key, want string) {
@@ -96,7 +94,7 @@ func TestWhatWasChangedBehindThePlansBackIsShownAndUndone(t *testing.T) {
 // createdEarlier is a cluster of a release that kept no record.
 func (w *world) createdEarlier(dynamic string) {
 	w.created()
-	w.dynamic, _ = spec.TreeOf([]byte(dynamic))
+	w.dynamic, _ = plan.TreeOf([]byte(dynamic))
 	w.dir = w.copied("applied.yml", "secrets.applied.yml")
 }
 
@@ -105,16 +103,16 @@ func TestASkippedMembersSettingsAreTakenOverLater(t *testing.T) {
 		w.createdEarlier(`{"postgresql":{"parameters":{"app.tenant":"acme"}}}`)
 		w.machines[pg(3).Address].system = map[string]string{workMem: "16MB"}
 		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "app.tenant: acme")
-		w.expectSetting(spec.Parameters+".app.tenant", "acme") // pg3's file lacks it
+		w.expectSetting(plan.Parameters+".app.tenant", "acme") // pg3's file lacks it
 		w.expect(plain, 0, "work_mem: 16MB, for pg3", "The cluster shop is as planned.")
-		w.expectSetting(spec.Parameters+".app.tenant", "")
+		w.expectSetting(plan.Parameters+".app.tenant", "")
 	})
 }
 
 func TestAClusterThatHasLostItsRecordIsNotTakenOverAgain(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
-		w.dynamic = spec.Tree{"ttl": "20"}
+		w.dynamic = plan.Tree{"ttl": "20"}
 		w.expect(plain, 0, "lost its record", "+ synchronous_mode: quorum")
 		w.expectSetting("synchronous_mode", "quorum")
 	})
@@ -135,9 +133,9 @@ func TestNewPasswordsDoNotCutOffAStranger(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.created()
 		w.stranger = "10.2.0.1"
-		w.swap([]spec.Host{pg(4)}, "pg3")
+		w.swap([]plan.Host{pg(4)}, "pg3")
 		w.expect(plain, 1, "would lock out 10.2.0.1", "Nothing was changed")
-		w.expect(apply.Options{Skip: []string{spec.Clients}}, 0)
+		w.expect(apply.Options{Skip: []string{plan.Clients}}, 0)
 		w.expectShutOut(pg(3).Address)
 	})
 }
@@ -149,7 +147,7 @@ func TestTheFirstRunTakesOverWhatWasSetBesideThePlan(t *testing.T) {
 		for _, m := range w.members() {
 			m.system = map[string]string{workMem: "16MB"}
 		}
-		w.machines[pg(2).Address].system[spec.Parameters+".jit"] = "off"
+		w.machines[pg(2).Address].system[plan.Parameters+".jit"] = "off"
 		w.edit("cluster.yml", `\z`, "# Ask Kim first.\n")
 		before := w.file("cluster.yml")
 		w.expect(check, apply.CodeDiffers, "takes them over", "creation.async: true", "dynamic.ttl: 25", "jit: off, for pg2")
@@ -160,8 +158,8 @@ func TestTheFirstRunTakesOverWhatWasSetBesideThePlan(t *testing.T) {
 		w.expect(plain, 0, "The cluster shop is as planned.")
 		w.expect(check, 0)
 		for key, want := range map[string]string{
-			"ttl": "25", "synchronous_mode": "", workMem: "16MB", spec.Parameters + ".max_connections": "300",
-			spec.Parameters + ".shared_preload_libraries": "", "slots.cdc": `{"type":"physical"}`,
+			"ttl": "25", "synchronous_mode": "", workMem: "16MB", plan.Parameters + ".max_connections": "300",
+			plan.Parameters + ".shared_preload_libraries": "", "slots.cdc": `{"type":"physical"}`,
 		} {
 			w.expectSetting(key, want)
 		}
@@ -210,11 +208,11 @@ func TestAHostThatLeavesIsShutOut(t *testing.T) {
 	for name, leave := range map[string]func(*world) string{
 		"a member that is down": func(w *world) string {
 			w.machines[pg(3).Address].down = true
-			w.swap([]spec.Host{pg(4)}, "pg3")
+			w.swap([]plan.Host{pg(4)}, "pg3")
 			return pg(3).Address
 		},
 		"a member, by an edit in a clone from Git": func(w *world) string {
-			w.swap([]spec.Host{pg(4)})
+			w.swap([]plan.Host{pg(4)})
 			w.expect(plain, 0)
 			w.dir = w.copied("clients.tar")
 			w.edit("cluster.yml", `  - name: pg4\n.*\n`, "")
@@ -244,7 +242,7 @@ func TestAHostThatLeavesIsShutOut(t *testing.T) {
 
 				delete(w.machines, address)
 				w.init(func(r *plan.Request) {
-					r.Options = func(c *spec.Cluster) { c.AppHosts = append(c.AppHosts, "ops@"+address) }
+					r.Options = func(c *plan.Cluster) { c.AppHosts = append(c.AppHosts, "ops@"+address) }
 				})
 				w.expect(plain, 0, "The cluster shop is as planned.")
 				w.never(w.rejects(address), "a new host with that address is rejected")
@@ -266,7 +264,7 @@ func TestAHostWithAnotherDestinationHasNotLeft(t *testing.T) {
 
 func TestPasswordsAreReplacedOnlyWithAllMembers(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.swap([]spec.Host{pg(4)})
+		w.swap([]plan.Host{pg(4)})
 		w.created()
 		w.swap(nil, "pg4")
 		w.expect(apply.Options{Skip: []string{"pg3"}}, 0, "not replaced yet, because that would lock out pg3")
@@ -278,11 +276,11 @@ func TestPasswordsAreReplacedOnlyWithAllMembers(t *testing.T) {
 }
 
 // joinByHand leaves the record as `regent join` does with the directory's bundle.
-func (w *world) joinByHand() spec.Bundle {
+func (w *world) joinByHand() plan.Bundle {
 	b := w.read([]byte(w.file("pg1.tar")))
 	r, _ := plan.AppliedIn(w.dynamic, b.Cluster)
 	r.ByHand = true
-	r.Describe(b.Cluster, render.Dynamic(b.Cluster, r.Without, nil), b.Made)
+	r.Describe(b.Cluster, plan.Dynamic(b.Cluster, r.Without, nil), b.Made)
 	w.dynamic = r.Beside(r.Settings, b.Cluster.ID)
 	return b
 }
@@ -307,7 +305,7 @@ func TestACopyThatLacksAJoinByHandIsRefused(t *testing.T) {
 		w.expect(check, apply.CodeDiffers, "takes away "+workMem)
 
 		w.dir = filepath.Join(w.TempDir(), "shop")
-		joined.Files[spec.CertFile] = w.machines[pg(1).Address].cert
+		joined.Files[plan.CertFile] = w.machines[pg(1).Address].cert
 		if err := plan.Recover(w.dir, joined, 1); err != nil {
 			w.Fatal(err)
 		}
@@ -329,8 +327,8 @@ func TestALibraryStaysWhileNoServerTellsWhetherItIsNeeded(t *testing.T) {
 			m.server.Down = "it is starting up"
 		}
 		w.expect(plain, 1, "pg_cron stays preloaded")
-		w.expectSetting(render.Preload, "pg_stat_statements, pg_cron")
-		w.expectSetting(spec.Parameters+"."+spec.CronDatabase, "shop")
+		w.expectSetting(plan.Preload, "pg_stat_statements, pg_cron")
+		w.expectSetting(plan.Parameters+"."+plan.CronDatabase, "shop")
 	})
 }
 

@@ -24,8 +24,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/onhost"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/remote"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // world simulates the hosts of one cluster. It fails the test when a request would do harm.
@@ -40,7 +38,7 @@ type world struct {
 	// seats are the voters' addresses, by their names.
 	seats     map[string]string
 	passwords map[string]string
-	bundles   map[string]spec.Bundle
+	bundles   map[string]plan.Bundle
 	// log has the requests that have changed something.
 	log []string
 	// cutAt loses the connection in that request, counted from 1. With cutLate, the request has its effect first.
@@ -51,7 +49,7 @@ type world struct {
 	paused             bool
 	// backedUp is the place of the last backup.
 	backedUp string
-	dynamic  spec.Tree
+	dynamic  plan.Tree
 	// stranger is an address that the plan lacks, with sessions of all roles. client has only an application's.
 	stranger, client string
 	commitsAlone     bool
@@ -61,7 +59,7 @@ type world struct {
 
 type machine struct {
 	address        string
-	has            *spec.Bundle
+	has            *plan.Bundle
 	cert           []byte
 	runs, down     bool
 	unfinished     bool
@@ -93,17 +91,17 @@ func inWorld(t *testing.T, play func(*world)) {
 }
 
 func newWorld(t testing.TB, dir string) *world {
-	w := &world{TB: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]spec.Bundle{}}
+	w := &world{TB: t, dir: dir, machines: map[string]*machine{}, seats: map[string]string{}, bundles: map[string]plan.Bundle{}}
 	w.dialer = w.dial
 	w.init(func(r *plan.Request) {
-		r.Hosts = []spec.Host{pg(1), pg(2), pg(3)}
-		r.Options = func(c *spec.Cluster) { c.AppHosts, c.Backups.To = []string{appHost}, "/srv/backup" }
+		r.Hosts = []plan.Host{pg(1), pg(2), pg(3)}
+		r.Options = func(c *plan.Cluster) { c.AppHosts, c.Backups.To = []string{appHost}, "/srv/backup" }
 	})
 	return w
 }
 
-func pg(n int) spec.Host {
-	return spec.Host{Name: fmt.Sprint("pg", n), Address: fmt.Sprint("10.0.0.1", n)}
+func pg(n int) plan.Host {
+	return plan.Host{Name: fmt.Sprint("pg", n), Address: fmt.Sprint("10.0.0.1", n)}
 }
 
 func (w *world) init(change func(*plan.Request)) {
@@ -223,11 +221,11 @@ func (c *conn) Call(_ context.Context, request, reply any, _, _ io.Writer) (err 
 }
 
 // read parses each bundle once, because a run sends it with many requests.
-func (w *world) read(text []byte) spec.Bundle {
+func (w *world) read(text []byte) plan.Bundle {
 	if b, known := w.bundles[string(text)]; known {
 		return b
 	}
-	b, err := spec.ReadBundle(text)
+	b, err := plan.ReadBundle(text)
 	if err != nil {
 		w.Error(err)
 	}
@@ -235,7 +233,7 @@ func (w *world) read(text []byte) spec.Bundle {
 	return b
 }
 
-func passwordsOf(b spec.Bundle) map[string]string {
+func passwordsOf(b plan.Bundle) map[string]string {
 	return map[string]string{"postgres": b.Secrets.Superuser, "replicator": b.Secrets.Replication, "shop": b.Secrets.Application}
 }
 
@@ -255,16 +253,16 @@ func (w *world) handle(m *machine, r onhost.Request, reply *onhost.Reply) error 
 	case onhost.Inspect, onhost.Settle:
 		reply.Server = onhost.Server{Cached: w.dynamic, System: m.system, AtStart: map[string]string{"shared_buffers": "", "max_connections": ""}}
 		for _, v := range inFile(*m.has) {
-			reply.Server.Overrides = append(reply.Server.Overrides, spec.Parameters+"."+v.Name)
+			reply.Server.Overrides = append(reply.Server.Overrides, plan.Parameters+"."+v.Name)
 		}
 		for name := range reply.Server.AtStart {
-			reply.Server.AtStart[name] = w.dynamic.Text(spec.Parameters + "." + name)
+			reply.Server.AtStart[name] = w.dynamic.Text(plan.Parameters + "." + name)
 		}
 		reply.Server.Down, reply.Server.Runs = m.server.Down, m.server.Runs
 	case onhost.Share:
 		for _, member := range w.members() {
 			for _, name := range []string{"shared_buffers", "max_connections"} {
-				member.pendingRestart = member.pendingRestart || !w.dynamic.Same(r.Dynamic, spec.Parameters+"."+name)
+				member.pendingRestart = member.pendingRestart || !w.dynamic.Same(r.Dynamic, plan.Parameters+"."+name)
 			}
 		}
 		w.never(!maps.Equal(r.Was, w.dynamic), "an unseen change is overwritten")
@@ -312,7 +310,7 @@ func (w *world) state() onhost.State {
 	return s
 }
 
-func (w *world) examine(m *machine, b spec.Bundle) (f install.Findings) {
+func (w *world) examine(m *machine, b plan.Bundle) (f install.Findings) {
 	if m.has == nil {
 		return install.Findings{New: true, Changes: []string{"set up"}}
 	}
@@ -320,7 +318,7 @@ func (w *world) examine(m *machine, b spec.Bundle) (f install.Findings) {
 	f.Archives = b.IsMember() && m.has.Cluster.Backups.To == b.Cluster.Backups.To
 	f.Occupied = b.IsMember() && b.Cluster.Backups.To == "/srv/taken"
 	f.Moves = m.former != "" || b.IsMember() && m.has.Cluster.Backups.To != b.Cluster.Backups.To
-	f.Trust = !bytes.Equal(b.Files[spec.CAFile], m.has.Files[spec.CAFile]) || b.Secrets.Raft != m.has.Secrets.Raft
+	f.Trust = !bytes.Equal(b.Files[plan.CAFile], m.has.Files[plan.CAFile]) || b.Secrets.Raft != m.has.Secrets.Raft
 	if !sameFiles(*m.has, b) || m.unfinished || !m.runs {
 		f.Changes = []string{"files"}
 	}
@@ -332,28 +330,28 @@ func (w *world) examine(m *machine, b spec.Bundle) (f install.Findings) {
 	return f
 }
 
-func inFile(b spec.Bundle) spec.Values {
-	return slices.DeleteFunc(slices.Clone(b.Cluster.PostgreSQL.Parameters), render.IsShared)
+func inFile(b plan.Bundle) plan.Values {
+	return slices.DeleteFunc(slices.Clone(b.Cluster.PostgreSQL.Parameters), plan.IsShared)
 }
 
 // sameFiles ignores what a member gets from the dynamic configuration.
-func sameFiles(a, b spec.Bundle) bool {
-	for _, x := range []*spec.Bundle{&a, &b} {
+func sameFiles(a, b plan.Bundle) bool {
+	for _, x := range []*plan.Bundle{&a, &b} {
 		c, own := &x.Cluster, inFile(*x)
-		x.Made, x.Lines, c.Settings, c.Clients, c.ShutOut, c.Dynamic = time.Time{}, nil, spec.Settings{}, nil, nil, nil
+		x.Made, x.Lines, c.Settings, c.Clients, c.ShutOut, c.Dynamic = time.Time{}, nil, plan.Settings{}, nil, nil, nil
 		c.TakeoverAfter, c.Creation.Async, c.PostgreSQL.Parameters = 0, false, own
 	}
 	return bytes.Equal(a.Tar(), b.Tar())
 }
 
-func (w *world) install(m *machine, b spec.Bundle) {
+func (w *world) install(m *machine, b plan.Bundle) {
 	for role, password := range passwordsOf(b) {
 		if password != "" && w.leader != "" && w.passwords[role] != password && m.has != nil && passwordsOf(*m.has)[role] != password {
 			w.Errorf("%s gets a password that the role %s lacks", m.address, role)
 		}
 	}
-	if b.Files[spec.CertFile] != nil {
-		m.cert = b.Files[spec.CertFile]
+	if b.Files[plan.CertFile] != nil {
+		m.cert = b.Files[plan.CertFile]
 	}
 	if b.IsMember() && m.has != nil && m.has.Cluster.Backups.To != b.Cluster.Backups.To {
 		m.former = m.has.Cluster.Backups.To
@@ -361,12 +359,12 @@ func (w *world) install(m *machine, b spec.Bundle) {
 	m.has = &b
 }
 
-func (w *world) join(m *machine, b spec.Bundle) (finished bool, err error) {
+func (w *world) join(m *machine, b plan.Bundle) (finished bool, err error) {
 	w.install(m, b)
 	m.runs, m.unfinished = true, true
 	if w.leader == "" && len(w.members()) >= len(b.Cluster.Voters()) {
 		w.leader, w.passwords = "pg1", passwordsOf(b)
-		w.dynamic = render.Dynamic(b.Cluster, nil, nil)
+		w.dynamic = plan.Dynamic(b.Cluster, nil, nil)
 	}
 	if at, taken := w.seats[b.For]; taken && at != m.address {
 		return false, errors.New("it has no vote")
@@ -454,7 +452,7 @@ func (w *world) checkLogins(changed *machine) {
 			if server != changed && m != changed || m.has == nil || !m.runs || w.rejects(m.address) {
 				continue
 			}
-			w.never(spec.RootOf(server.cert, m.has.Files[spec.CAFile]) == nil, m.address+" does not trust "+server.has.For)
+			w.never(plan.RootOf(server.cert, m.has.Files[plan.CAFile]) == nil, m.address+" does not trust "+server.has.For)
 			s := m.has.Secrets
 			accepts := slices.Contains([]string{s.Raft, s.RaftAccepted}, server.has.Secrets.Raft)
 			w.never(m.has.IsMember() && !accepts, m.address+" refuses the store's password of "+server.has.For)
@@ -463,7 +461,7 @@ func (w *world) checkLogins(changed *machine) {
 }
 
 func (w *world) rejects(address string) bool {
-	return slices.Contains(w.dynamic.Texts(spec.HBA), "host all,replication all "+address+"/32 reject")
+	return slices.Contains(w.dynamic.Texts(plan.HBA), "host all,replication all "+address+"/32 reject")
 }
 
 // expectShutOut fails if a host could still log in with anything that it has had.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -29,7 +29,7 @@ type Findings struct {
 	Waiting []string
 	// Libraries are the preloaded ones that installed extensions need, planned or not. Parameters are what those need besides.
 	Libraries  []string
-	Parameters spec.Values
+	Parameters plan.Values
 	// Drift differs too, and is for the user to decide.
 	Drift []string
 	// Steps lock out Leavers, and change the passwords of the existing roles Changed. Pooled are those of them under pool_users.
@@ -37,7 +37,7 @@ type Findings struct {
 }
 
 // Compare changes nothing. It fails if the plan cannot be carried out.
-func Compare(ctx context.Context, connect Connector, c spec.Cluster, s spec.Secrets) (Findings, error) {
+func Compare(ctx context.Context, connect Connector, c plan.Cluster, s plan.Secrets) (Findings, error) {
 	sv := &server{connect: connect}
 	defer sv.close(ctx)
 	w, err := compare(ctx, sv, c, s)
@@ -49,7 +49,7 @@ func Compare(ctx context.Context, connect Connector, c spec.Cluster, s spec.Secr
 }
 
 // Converge carries out the steps on the primary, and checks the result. It can be interrupted and repeated.
-func Converge(ctx context.Context, connect Connector, c spec.Cluster, s spec.Secrets) error {
+func Converge(ctx context.Context, connect Connector, c plan.Cluster, s plan.Secrets) error {
 	sv := &server{connect: connect}
 	defer sv.close(ctx)
 	for round := 0; ; round++ { // a table can be created between the grants for the present and those for the future
@@ -91,15 +91,15 @@ func unions(a, b map[string][]string) map[string][]string {
 // store returns the statement that makes this the server's memory.
 func (m memory) store() string {
 	text, _ := json.Marshal(m) // it has only strings
-	return "COMMENT ON ROLE " + spec.PlanRole + " IS " + literal(string(text))
+	return "COMMENT ON ROLE " + plan.PlanRole + " IS " + literal(string(text))
 }
 
 // work is the outcome of one comparison.
 type work struct {
 	Findings
 	*server
-	plan     spec.Cluster
-	secrets  spec.Secrets
+	plan     plan.Cluster
+	secrets  plan.Secrets
 	had, has memory
 	// The server has these roles, owners of databases and preloaded libraries. scheduler is pg_cron's database.
 	roles     map[string]role
@@ -114,7 +114,7 @@ type work struct {
 // step is either a statement, or a query that returns statements.
 type step struct{ what, database, statement, generator string }
 
-func compare(ctx context.Context, sv *server, c spec.Cluster, s spec.Secrets) (*work, error) {
+func compare(ctx context.Context, sv *server, c plan.Cluster, s plan.Secrets) (*work, error) {
 	w := &work{server: sv, plan: c, secrets: s}
 	w.has = memory{Users: c.FurtherUsers(), Settings: map[string][]string{}, Readers: map[string][]string{}}
 	for _, part := range []func(context.Context) error{w.readRoles, w.compareRoles, w.compareDatabases} {
@@ -138,8 +138,8 @@ func (w *work) carryOut(ctx context.Context) error {
 		union(w.had.Users, w.has.Users), unions(w.had.Settings, w.has.Settings), unions(w.had.Readers, w.has.Readers), w.had.Creating,
 	}
 	if both.store() != (memory{}).store() {
-		if _, exists := w.roles[spec.PlanRole]; !exists {
-			w.first = append(w.first, "CREATE ROLE "+spec.PlanRole)
+		if _, exists := w.roles[plan.PlanRole]; !exists {
+			w.first = append(w.first, "CREATE ROLE "+plan.PlanRole)
 		}
 		w.first = append(w.first, both.store())
 		w.later = append(w.later, step{"note what the plan has", home, w.has.store(), ""})

@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/internal/provision/catalog"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -26,8 +26,8 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 type server struct {
 	*testing.T
 	data, socket string
-	plan         spec.Cluster
-	secrets      spec.Secrets
+	plan         plan.Cluster
+	secrets      plan.Secrets
 }
 
 func start(t *testing.T) *server {
@@ -98,8 +98,8 @@ func (s *server) expect(user, database, sql, want string) {
 
 func (s *server) describe(text string) {
 	s.Helper()
-	s.plan = spec.New("shop", "id")
-	s.must(spec.Decode([]byte("hosts: [{name: pg1, address: 10.0.0.11}]\n"+text), &s.plan))
+	s.plan = plan.New("shop", "id")
+	s.must(plan.Decode([]byte("hosts: [{name: pg1, address: 10.0.0.11}]\n"+text), &s.plan))
 	s.must(s.plan.Check())
 	s.secrets.Application, s.secrets.Users = "of shop", map[string]string{}
 	for _, name := range s.plan.FurtherUsers() {
@@ -304,7 +304,7 @@ func TestTheOwnersJobsRun(t *testing.T) {
 	}
 	s.describe("databases: [{name: blog, readers: [stats]}]")
 	f := s.compare()
-	if fmt.Sprint(f.Steps, f.Libraries) != "[] [pg_stat_statements pg_cron]" || f.Parameters.Get(spec.CronDatabase) != "blog" {
+	if fmt.Sprint(f.Steps, f.Libraries) != "[] [pg_stat_statements pg_cron]" || f.Parameters.Get(plan.CronDatabase) != "blog" {
 		t.Errorf("%+v", f)
 	}
 }

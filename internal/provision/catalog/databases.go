@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func (w *work) compareDatabases(ctx context.Context) error {
@@ -39,7 +39,7 @@ func (w *work) compareDatabases(ctx context.Context) error {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.had.Readers)) {
-		for _, reader := range spec.Without(w.had.Readers[name], w.has.Readers[name]) {
+		for _, reader := range plan.Without(w.had.Readers[name], w.has.Readers[name]) {
 			if w.owners[name] != "" {
 				err = errors.Join(err, w.ifAny(ctx, false, step{
 					what: fmt.Sprintf("stop %s from reading the database %s", reader, name), database: name, generator: parties(reader) + revokes,
@@ -62,7 +62,7 @@ func (w *work) ifAny(ctx context.Context, surely bool, s step) error {
 }
 
 // compareDatabase closes only a database that it creates. Roles that the plan doesn't know may depend on the others being open.
-func (w *work) compareDatabase(d spec.Database) {
+func (w *work) compareDatabase(d plan.Database) {
 	name, owner, found := ident(d.Name), w.plan.OwnerOf(d), w.owners[d.Name]
 	if found != "" && found != owner {
 		w.later = append(w.later, step{w.say("make %s the owner of the database %s; %s keeps its tables there, until you run REASSIGN OWNED",

@@ -9,18 +9,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const installed = `SELECT extname FROM pg_extension`
 
 // readExtensions reads what is preloaded, and refuses an extension that the server lacks.
 func (w *work) readExtensions(ctx context.Context) error {
-	said, err := w.list(ctx, home, `SHOW shared_preload_libraries; SELECT current_setting('`+spec.CronDatabase+`', true)`)
+	said, err := w.list(ctx, home, `SHOW shared_preload_libraries; SELECT current_setting('`+plan.CronDatabase+`', true)`)
 	if err != nil {
 		return fmt.Errorf("read the preloaded libraries: %w", err)
 	}
-	w.loaded, w.scheduler = spec.LibrariesIn(said[0]), said[1]
+	w.loaded, w.scheduler = plan.LibrariesIn(said[0]), said[1]
 	if len(w.plan.Extensions()) == 0 {
 		return nil
 	}
@@ -28,7 +28,7 @@ func (w *work) readExtensions(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the available extensions: %w", err)
 	}
-	return lacks(spec.Without(w.plan.Extensions(), available))
+	return lacks(plan.Without(w.plan.Extensions(), available))
 }
 
 func lacks(extensions []string) error {
@@ -39,7 +39,7 @@ func lacks(extensions []string) error {
 		strings.Join(extensions, ", "))
 }
 
-func (w *work) compareExtensions(ctx context.Context, d spec.Database) (err error) {
+func (w *work) compareExtensions(ctx context.Context, d plan.Database) (err error) {
 	var present []string
 	if w.owners[d.Name] != "" && len(d.Extensions) > 0 {
 		if present, err = w.list(ctx, d.Name, installed); err != nil {
@@ -49,7 +49,7 @@ func (w *work) compareExtensions(ctx context.Context, d spec.Database) (err erro
 	owner := w.plan.OwnerOf(d)
 	for _, name := range d.Extensions {
 		isNew := !slices.Contains(present, name)
-		if len(spec.Without(spec.LibrariesOf(name), w.loaded)) > 0 || name == "pg_cron" && w.scheduler != d.Name {
+		if len(plan.Without(plan.LibrariesOf(name), w.loaded)) > 0 || name == "pg_cron" && w.scheduler != d.Name {
 			w.Waiting = union(w.Waiting, []string{name})
 			continue
 		}
@@ -75,21 +75,21 @@ func (w *work) findLibraries(ctx context.Context) {
 		if err == nil && len(unused) > 0 {
 			var present []string
 			present, err = w.list(ctx, name, installed)
-			unused = spec.Without(unused, spec.LibrariesOf(present...))
+			unused = plan.Without(unused, plan.LibrariesOf(present...))
 		}
 	}
 	w.Libraries = w.loaded
 	if err == nil {
-		w.Libraries = spec.Without(w.loaded, unused)
+		w.Libraries = plan.Without(w.loaded, unused)
 	}
 	if slices.Contains(w.Libraries, "pg_cron") {
-		w.Parameters = spec.Values{{Name: spec.CronDatabase, Text: w.scheduler}}
+		w.Parameters = plan.Values{{Name: plan.CronDatabase, Text: w.scheduler}}
 	}
 }
 
 // CheckInstalled refuses a plan with an extension that the installation in binDir lacks. It accepts a layout that it doesn't know.
 // It doesn't ask pg_config, which many packages leave out, and which root must not run from a place that postgres has chosen.
-func CheckInstalled(_ context.Context, binDir string, c spec.Cluster) error {
+func CheckInstalled(_ context.Context, binDir string, c plan.Cluster) error {
 	has := func(dir, name string) bool {
 		_, err := os.Stat(filepath.Join(binDir, dir, "extension", name+".control"))
 		return !errors.Is(err, os.ErrNotExist)

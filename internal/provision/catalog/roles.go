@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/base/pgpass"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -38,9 +38,9 @@ func (w *work) readRoles(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the roles: %w", err)
 	}
-	if comment := w.roles[spec.PlanRole].Comment; comment != "" && json.Unmarshal([]byte(comment), &w.had) != nil {
+	if comment := w.roles[plan.PlanRole].Comment; comment != "" && json.Unmarshal([]byte(comment), &w.had) != nil {
 		return fmt.Errorf("the comment of the role %s is not Regent's. Run `COMMENT ON ROLE %[1]s IS NULL`, and repeat the command",
-			spec.PlanRole)
+			plan.PlanRole)
 	}
 	return nil
 }
@@ -48,10 +48,10 @@ func (w *work) readRoles(ctx context.Context) error {
 func (w *work) alter(name, how string) { w.first = append(w.first, "ALTER ROLE "+ident(name)+" "+how) }
 
 func (w *work) compareRoles(ctx context.Context) (err error) {
-	users := map[string]spec.User{}
+	users := map[string]plan.User{}
 	for _, name := range append(slices.Collect(maps.Keys(w.had.Settings)), w.plan.Creation.User) {
 		if _, exists := w.roles[name]; exists {
-			users[name] = spec.User{Name: name}
+			users[name] = plan.User{Name: name}
 		}
 	}
 	for _, u := range w.plan.Roles() {
@@ -71,9 +71,9 @@ func (w *work) compareRoles(ctx context.Context) (err error) {
 			err = errors.Join(err, w.setPassword(name, password))
 		}
 	}
-	for _, name := range spec.Without(w.had.Users, w.has.Users) {
+	for _, name := range plan.Without(w.had.Users, w.has.Users) {
 		r, exists := w.roles[name]
-		if exists && !r.Super && name != w.plan.Creation.User && name != spec.Replication && w.secrets.PoolUsers[name] == "" {
+		if exists && !r.Super && name != w.plan.Creation.User && name != plan.Replication && w.secrets.PoolUsers[name] == "" {
 			w.alter(name, "NOLOGIN PASSWORD NULL")
 			w.Leavers = append(w.Leavers, name)
 			w.later = append(w.later, step{w.say("lock out the user %s, who has left the plan, and end its sessions; its data stays", name),
@@ -149,10 +149,10 @@ func (w *work) setPassword(name, password string) (err error) {
 	return err
 }
 
-func (w *work) compareSettings(ctx context.Context, u spec.User) (err error) {
+func (w *work) compareSettings(ctx context.Context, u plan.User) (err error) {
 	planned, stored := slices.Clone(u.Settings), w.roles[u.Name].Settings
 	if u.ConnectionLimit != nil {
-		planned = append(planned, spec.Value{Name: limit, Text: strconv.Itoa(*u.ConnectionLimit)})
+		planned = append(planned, plan.Value{Name: limit, Text: strconv.Itoa(*u.ConnectionLimit)})
 	}
 	for _, v := range planned {
 		name := strings.ToLower(v.Name)
@@ -160,7 +160,7 @@ func (w *work) compareSettings(ctx context.Context, u spec.User) (err error) {
 		if text, isSet := stored[name]; isSet && assignment(name, text) == assignment(name, v.Text) {
 			continue
 		}
-		w.say("set %s of the user %s to %s", name, u.Name, spec.Hide(name, v.Text))
+		w.say("set %s of the user %s to %s", name, u.Name, plan.Hide(name, v.Text))
 		w.alter(u.Name, assignment(name, v.Text))
 		if name == limit || name == "default_text_search_config" { // that may exist only in the user's database
 			continue
@@ -169,7 +169,7 @@ func (w *work) compareSettings(ctx context.Context, u spec.User) (err error) {
 			err = errors.Join(err, fmt.Errorf("PostgreSQL refuses the setting %s of the user %s: %w", name, u.Name, refusal))
 		}
 	}
-	for _, name := range spec.Without(w.had.Settings[u.Name], w.has.Settings[u.Name]) {
+	for _, name := range plan.Without(w.had.Settings[u.Name], w.has.Settings[u.Name]) {
 		reset := "RESET " + ident(name)
 		if name == limit {
 			reset = assignment(limit, "-1")

@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // repository is what pgBackRest has for the cluster's name.
@@ -62,7 +62,7 @@ func (j *join) readRepository(ctx context.Context) error {
 	if _, err := run(ctx, j.host.postgres, "pgbackrest", "version"); err != nil {
 		return fmt.Errorf("the backups need pgBackRest: install the package pgbackrest (%w)", err)
 	}
-	t, err := j.stage(render.Facts{DataDir: "/nonexistent", SocketDir: "/tmp"})
+	t, err := j.stage(plan.Facts{DataDir: "/nonexistent", SocketDir: "/tmp"})
 	if err != nil {
 		return err
 	}
@@ -73,7 +73,7 @@ func (j *join) readRepository(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("%s must be a directory that the user postgres can write to, on a share that all members have mounted", share)
 		}
-		marker := render.ShareMarker(j.Cluster)
+		marker := plan.ShareMarker(j.Cluster)
 		if marked = slices.Contains(strings.Split(names, "\n"), filepath.Base(marker)); marked {
 			if _, err := run(ctx, j.host.postgres, "test", "-w", marker); err != nil {
 				return fmt.Errorf("the user postgres cannot write %s, which another member has made: give it the same user ID on all members", marker)
@@ -111,7 +111,7 @@ func (j *join) checkBackRest(ctx context.Context, major int) error {
 }
 
 // withBackRest notes what the installed pgBackRest can do. If that doesn't run, the former facts stay.
-func (j *join) withBackRest(ctx context.Context, f render.Facts) render.Facts {
+func (j *join) withBackRest(ctx context.Context, f plan.Facts) plan.Facts {
 	if j.Cluster.Backups.To == "" || j.Cluster.Backups.FullOn == "" {
 		f.Bundles, f.Blocks, f.Zstd = false, false, false
 	} else if version, err := run(ctx, j.host.postgres, "pgbackrest", "version"); err == nil {
@@ -239,14 +239,14 @@ func (j *join) checkRepository() error {
 			"For a new, empty cluster, give `regent init` another --backups", to, j.Cluster.Name)
 	case j.Cluster.Backups.Path() != "" && len(p.answering) > 0 && !r.used && !r.marked:
 		return fmt.Errorf("%s is not the directory that %s uses: it lacks the file %s. Mount the same share on all members",
-			to, p.answering[0].Name, filepath.Base(render.ShareMarker(j.Cluster)))
+			to, p.answering[0].Name, filepath.Base(plan.ShareMarker(j.Cluster)))
 	}
 	return nil
 }
 
 // markShare writes the marker as the user postgres, because a share often gives root no rights.
 func (j *join) markShare(ctx context.Context) error {
-	marker := render.ShareMarker(j.Cluster)
+	marker := plan.ShareMarker(j.Cluster)
 	if marker == "" || !j.IsMember() || j.repository.marked || j.knowsRepository() {
 		return nil
 	}

@@ -12,19 +12,18 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/catalog"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // Connect logs in to this member's server as the superuser. It turns off what would log a statement, which may have a password.
 func Connect(ctx context.Context, database string) (*pgconn.PgConn, error) {
-	c, err := config.Load(render.MemberFile, nil)
+	c, err := config.Load(plan.MemberFile, nil)
 	if err != nil {
 		return nil, err
 	}
 	socket, _, _ := strings.Cut(c.Postgres.Parameters["unix_socket_directories"], ",")
 	login, err := pgclient.Params{
-		"host": strings.TrimSpace(socket), "port": strconv.Itoa(c.Postgres.Port), "user": spec.Superuser, "connect_timeout": "10",
+		"host": strings.TrimSpace(socket), "port": strconv.Itoa(c.Postgres.Port), "user": plan.Superuser, "connect_timeout": "10",
 		"password": c.Postgres.Superuser.Password.Reveal(), "client_encoding": "UTF8",
 		"options": "-c password_encryption=scram-sha-256 -c log_statement=none -c log_min_duration_statement=-1 " +
 			"-c log_min_error_statement=panic -c track_activities=off -c pg_stat_statements.track_utility=off -c pgaudit.log=none " +

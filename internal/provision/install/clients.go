@@ -16,12 +16,11 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // formerRouter is the port that an earlier run has chosen, or 0.
-func (j *join) formerRouter() render.RouterPort {
+func (j *join) formerRouter() plan.RouterPort {
 	if j.before == nil {
 		return 0
 	}
@@ -33,24 +32,24 @@ func (j *join) checkClient(ctx context.Context) error {
 	switch port, err := strconv.Atoi(j.Router); {
 	case j.OnlyMonitors() && (j.Router != "" || j.formerRouter() != 0):
 		return fmt.Errorf("%s is for a host without applications: use clients.tar here, which has Prometheus's files too. "+
-			"If this host has none, stop its router, delete %s, and repeat the command", j.source, render.ClientDir(j.Cluster.Name))
+			"If this host has none, stop its router, delete %s, and repeat the command", j.source, plan.ClientDir(j.Cluster.Name))
 	case j.OnlyMonitors():
 		return j.plan()
 	case j.Router == "off":
-		j.facts.Router = render.NoRouter
+		j.facts.Router = plan.NoRouter
 	case j.Router == "" && j.formerRouter() != 0:
 		j.facts.Router = j.formerRouter()
 	case j.Router == "":
-		j.facts.Router = render.DefaultRouter
+		j.facts.Router = plan.DefaultRouter
 	case err != nil || port < 1024 || port > 65533:
 		return fmt.Errorf("--router %q is neither a port from 1024 to 65533 nor off", j.Router)
 	default:
-		j.facts.Router = render.RouterPort(port)
+		j.facts.Router = plan.RouterPort(port)
 	}
 	if err := j.checkPool(ctx); err != nil {
 		return err
 	}
-	if err := j.plan(); err != nil || j.facts.Router == render.NoRouter {
+	if err := j.plan(); err != nil || j.facts.Router == plan.NoRouter {
 		return err
 	}
 	if unitProperty(ctx, j.unit(), "LoadState") != "loaded" {
@@ -70,7 +69,7 @@ func (j *join) checkClient(ctx context.Context) error {
 func (j *join) checkRouterPorts(ctx context.Context) error {
 	const advice = "Choose the first of three free ports with --router PORT, or add --router off"
 	for name, other := range j.record.Clients {
-		if apart := other.Facts.Router - j.facts.Router; name != j.Cluster.Name && exists(render.RouterFile(name)) && apart > -3 && apart < 3 {
+		if apart := other.Facts.Router - j.facts.Router; name != j.Cluster.Name && exists(plan.RouterFile(name)) && apart > -3 && apart < 3 {
 			return fmt.Errorf("the router of the cluster %s has the ports from %d on. %s", name, other.Facts.Router, advice)
 		}
 	}
@@ -84,12 +83,12 @@ func (j *join) checkRouterPorts(ctx context.Context) error {
 
 // startClient starts or reloads the router. It never stops one, because applications may be using it.
 func (j *join) startClient(ctx context.Context) error {
-	dir := render.ClientDir(j.Cluster.Name)
+	dir := plan.ClientDir(j.Cluster.Name)
 	if j.OnlyMonitors() {
 		j.app.Printf("Prometheus's configuration is %s/prometheus.yml.\n", dir)
 		return nil
 	}
-	if j.facts.Router != render.NoRouter {
+	if j.facts.Router != plan.NoRouter {
 		for _, verb := range []string{"enable", "reload-or-restart"} {
 			if err := systemctl(ctx, verb, j.unit()); err != nil {
 				return j.withLog(ctx, fmt.Errorf("%s %s: %w", verb, j.unit(), err))
@@ -105,8 +104,8 @@ func (j *join) startClient(ctx context.Context) error {
 	j.app.Printf("The application's connection string is in %[1]s/uri. It has the password, so only root can read it.\n"+
 		"Java applications take %[1]s/jdbc-url. For psql, run `PGSERVICEFILE=%[1]s/pg_service psql service=%[2]s`.\n"+
 		"Prometheus's configuration is %[1]s/prometheus.yml.\n", dir, j.Cluster.Name)
-	if exists(render.DatabasesDir(j.Cluster.Name)) {
-		j.app.Printf("The other users have the same files in %s/DATABASE/USER.\n", render.DatabasesDir(j.Cluster.Name))
+	if exists(plan.DatabasesDir(j.Cluster.Name)) {
+		j.app.Printf("The other users have the same files in %s/DATABASE/USER.\n", plan.DatabasesDir(j.Cluster.Name))
 	}
 	return nil
 }
@@ -150,8 +149,8 @@ func fetch(ctx context.Context, via *http.Transport, url string) []byte {
 // formerLogins are the files that earlier runs have written for users who have left the plan.
 func (j *join) formerLogins() (paths []string) {
 	for _, path := range slices.Sorted(maps.Keys(j.record.Files)) {
-		ours := j.IsMember() && path == render.LoginsFile ||
-			j.For == spec.Clients && strings.HasPrefix(filepath.Clean(path), render.DatabasesDir(j.Cluster.Name)+"/")
+		ours := j.IsMember() && path == plan.LoginsFile ||
+			j.For == plan.Clients && strings.HasPrefix(filepath.Clean(path), plan.DatabasesDir(j.Cluster.Name)+"/")
 		if ours && !slices.ContainsFunc(j.steps, func(s step) bool { return s.Path == path }) && exists(j.host.path(path)) {
 			paths = append(paths, path)
 		}
@@ -166,7 +165,7 @@ func (j *join) removeFormerLogins() error {
 		if err := nolink.Remove(j.host.path(path)); err != nil {
 			return err
 		}
-		for dir := filepath.Dir(path); strings.HasPrefix(dir, render.DatabasesDir(j.Cluster.Name)); dir = filepath.Dir(dir) {
+		for dir := filepath.Dir(path); strings.HasPrefix(dir, plan.DatabasesDir(j.Cluster.Name)); dir = filepath.Dir(dir) {
 			_ = syscall.Rmdir(j.host.path(dir)) // it fails unless the directory is empty
 		}
 	}

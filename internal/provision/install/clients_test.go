@@ -6,18 +6,17 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // asClient is a run on an application's host that has joined before, up to the comparison of its files.
-func (h host) asClient(catalog spec.Catalog, s spec.Secrets) *join {
+func (h host) asClient(catalog plan.Catalog, s plan.Secrets) *join {
 	h.Helper()
 	j := &join{host: h.tree, Recovered: true}
-	j.For, j.Cluster, j.Secrets = spec.Clients, spec.New("shop", "id"), s
+	j.For, j.Cluster, j.Secrets = plan.Clients, plan.New("shop", "id"), s
 	j.Cluster.Pool, j.Secrets.Application = true, "first"
 	j.before, j.Cluster.Catalog = &joined{Cluster: j.Cluster}, catalog
-	files, err := render.Files(j.Bundle, j.facts, "/")
+	files, err := plan.Render(j.Bundle, j.facts, "/")
 	if err == nil {
 		j.record, err = readRecord(h.tree)
 	}
@@ -31,16 +30,16 @@ func (h host) asClient(catalog spec.Catalog, s spec.Secrets) *join {
 }
 
 func TestAFormerUsersFilesAreRemoved(t *testing.T) {
-	h, dir := newHost(t), render.DatabasesDir("shop")
+	h, dir := newHost(t), plan.DatabasesDir("shop")
 	for _, c := range []struct {
-		databases   []spec.Database
+		databases   []plan.Database
 		stays, goes string
 	}{
-		{[]spec.Database{{Name: "blog", Readers: []string{"stats"}}}, "/blog/stats/uri", "/shop"},
-		{[]spec.Database{{Name: "blog"}}, "/blog/blog/uri", "/blog/stats"},
+		{[]plan.Database{{Name: "blog", Readers: []string{"stats"}}}, "/blog/stats/uri", "/shop"},
+		{[]plan.Database{{Name: "blog"}}, "/blog/blog/uri", "/blog/stats"},
 		{nil, "/../uri", ""},
 	} {
-		j := h.asClient(spec.Catalog{Databases: c.databases}, spec.Secrets{})
+		j := h.asClient(plan.Catalog{Databases: c.databases}, plan.Secrets{})
 		if err := j.record.apply(h.tree, j.steps); err != nil {
 			t.Fatal(err)
 		}
@@ -51,26 +50,26 @@ func TestAFormerUsersFilesAreRemoved(t *testing.T) {
 }
 
 func TestARecoveredPlanDropsNoUserOfThePool(t *testing.T) {
-	h, s := newHost(t), spec.Secrets{PoolUsers: map[string]string{`re"ports`: "hush", "b": "x"}}
-	j := h.asClient(spec.Catalog{}, s)
+	h, s := newHost(t), plan.Secrets{PoolUsers: map[string]string{`re"ports`: "hush", "b": "x"}}
+	j := h.asClient(plan.Catalog{}, s)
 	if err := j.record.apply(h.tree, j.steps); err != nil {
 		t.Fatal(err)
 	}
 	delete(s.PoolUsers, `re"ports`)
-	if said := fmt.Sprint(h.asClient(spec.Catalog{}, s).barFormerUsers()); !strings.Contains(said, `users re"ports, who`) {
+	if said := fmt.Sprint(h.asClient(plan.Catalog{}, s).barFormerUsers()); !strings.Contains(said, `users re"ports, who`) {
 		t.Error(said)
 	}
 	s.PoolUsers[`re"ports`] = "another"
-	if err := h.asClient(spec.Catalog{}, s).barFormerUsers(); err != nil {
+	if err := h.asClient(plan.Catalog{}, s).barFormerUsers(); err != nil {
 		t.Error(err)
 	}
 }
 
 func TestAUserWhoLeavesThePoolKeepsALineWithAnotherPassword(t *testing.T) {
-	h, path := newHost(t), render.ClientFile("shop", "userlist.txt")
+	h, path := newHost(t), plan.ClientFile("shop", "userlist.txt")
 	var texts []string
 	for _, users := range []map[string]string{{"kim": "hush"}, nil, nil, {"kim": "back"}} {
-		j := h.asClient(spec.Catalog{}, spec.Secrets{PoolUsers: users})
+		j := h.asClient(plan.Catalog{}, plan.Secrets{PoolUsers: users})
 		j.Recovered = false
 		err := j.barFormerUsers()
 		text := rendered(j.Bundle, j.facts, path)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // clones reports whether the cluster has yet to be created from another one's backups. --restore is for its own.
@@ -22,11 +22,11 @@ func (j *join) readOriginal(ctx context.Context) error {
 	if !j.clones() {
 		return nil
 	}
-	t, err := j.stage(render.Facts{DataDir: "/nonexistent", SocketDir: "/tmp", Creates: true, Clones: true})
+	t, err := j.stage(plan.Facts{DataDir: "/nonexistent", SocketDir: "/tmp", Creates: true, Clones: true})
 	if err != nil {
 		return err
 	}
-	o, file := &join{Bundle: j.OfOriginal(), host: j.host}, "--config="+t.path(render.OriginalFile)
+	o, file := &join{Bundle: j.OfOriginal(), host: j.host}, "--config="+t.path(plan.OriginalFile)
 	if o.repository, err = o.askRepository(ctx, file); err != nil {
 		return err
 	}
@@ -63,8 +63,8 @@ func limitsIn(dynamic string) map[string]string {
 
 // leaveOriginal removes the original's keys from the host. The restart ends the settings that have kept the clone to itself.
 func (j *join) leaveOriginal(ctx context.Context) error {
-	if _, err := run(ctx, nil, "regent", "--config-file", render.MemberFile, "restart", j.Cluster.Name, j.For, "--force"); err != nil {
+	if _, err := run(ctx, nil, "regent", "--config-file", plan.MemberFile, "restart", j.Cluster.Name, j.For, "--force"); err != nil {
 		return fmt.Errorf("restart the clone: %w", err)
 	}
-	return errors.Join(nolink.Remove(render.OriginalFile), nolink.Remove(render.DetachFile))
+	return errors.Join(nolink.Remove(plan.OriginalFile), nolink.Remove(plan.DetachFile))
 }

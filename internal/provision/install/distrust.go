@@ -23,8 +23,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -33,9 +32,9 @@ import (
 // passwords in the host's file, and so replaces the agent's or witness's process.
 
 const (
-	caFile = render.TLSDir + "/" + spec.CAFile
+	caFile = plan.TLSDir + "/" + plan.CAFile
 	// distrustedFile has the authorities that the member no longer trusts, until the sessions that they have admitted are ended.
-	distrustedFile = render.ConfigDir + "/distrusted"
+	distrustedFile = plan.ConfigDir + "/distrusted"
 )
 
 // noteDistrust is called before the files are written. After that, a repeated run could not tell that it has sessions to end.
@@ -46,7 +45,7 @@ func (j *join) noteDistrust() error {
 		}
 		pending, _ := nolink.Read(j.host.path(distrustedFile)) // usually there is none
 		if dropped := without(slices.Concat(pending, s.found), s.written()); len(dropped) > 0 {
-			return j.host.write(render.File{Path: distrustedFile, Text: spec.EncodePEM(dropped...), Access: render.RootOnly})
+			return j.host.write(plan.File{Path: distrustedFile, Text: plan.EncodePEM(dropped...), Access: plan.RootOnly})
 		}
 	}
 	return nil
@@ -54,8 +53,8 @@ func (j *join) noteDistrust() error {
 
 // without returns the authorities of a text whose keys are not among the trusted ones.
 func without(text, trusted []byte) []*x509.Certificate {
-	all, _ := spec.Certificates(text) // a text without any drops none
-	kept, _ := spec.Certificates(trusted)
+	all, _ := plan.Certificates(text) // a text without any drops none
+	kept, _ := plan.Certificates(trusted)
 	return slices.DeleteFunc(all, func(c *x509.Certificate) bool {
 		return slices.ContainsFunc(kept, func(k *x509.Certificate) bool {
 			return bytes.Equal(k.RawSubjectPublicKeyInfo, c.RawSubjectPublicKeyInfo)
@@ -102,7 +101,7 @@ const loginsSQL = `SELECT json_build_object('loaded', pg_conf_load_time(), 'logi
  SELECT json_agg(json_build_object('pid', pid, 'user', usename, 'kind', backend_type, 'from', host(client_addr),
   'subject', client_dn, 'issuer', issuer_dn)) FROM pg_stat_activity JOIN pg_stat_ssl USING (pid)
  WHERE client_serial IS NOT NULL AND client_addr IS NOT NULL
-  AND (backend_type = 'walsender' OR usename IN ('` + spec.Superuser + `', '` + spec.Replication + `'))))`
+  AND (backend_type = 'walsender' OR usename IN ('` + plan.Superuser + `', '` + plan.Replication + `'))))`
 
 // endSessions makes one attempt. It first sees that the server refuses the dropped authorities, or a host would just log in again.
 func (j *join) endSessions(ctx context.Context, c *config.Config, dropped []*x509.Certificate, trusted []byte) error {
@@ -126,7 +125,7 @@ func (j *join) endSessions(ctx context.Context, c *config.Config, dropped []*x50
 	if err = errors.Join(err, json.Unmarshal([]byte(said), &found)); err != nil {
 		return err
 	}
-	roots, _ := spec.Certificates(trusted) // without any, the server would not have answered
+	roots, _ := plan.Certificates(trusted) // without any, the server would not have answered
 	if stillTrusts(served, dropped, roots, found.Loaded.Before(written.ModTime())) {
 		return fmt.Errorf("PostgreSQL has not loaded %s", caFile)
 	}
@@ -188,7 +187,7 @@ func (j *join) plannedHosts(ctx context.Context) (p plannedHosts) {
 	hosts := j.Cluster.Members()
 	if first := j.Cluster.StandbyOf; first != nil {
 		for _, address := range first.Addresses {
-			hosts = append(hosts, spec.Host{Address: address})
+			hosts = append(hosts, plan.Host{Address: address})
 		}
 	}
 	for _, h := range hosts {

@@ -11,18 +11,17 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // secretsByKey returns the secrets by their keys in the host's files.
-func secretsByKey(b *spec.Bundle) map[string]*string {
+func secretsByKey(b *plan.Bundle) map[string]*string {
 	s := &b.Secrets
 	all := map[string]*string{
 		"postgresql.authentication.superuser.password": &s.Superuser, "postgresql.authentication.replication.password": &s.Replication,
 		"restapi.authentication.password": &s.REST, "bootstrap.users." + b.Cluster.Creation.User + ".password": &s.Application,
 		"raft.password": &s.Raft, "etcd3.username": &s.EtcdUser, "etcd3.password": &s.EtcdPassword, "consul.token": &s.ConsulToken,
-		spec.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
+		plan.AcceptedPassword: &s.RaftAccepted, "pgbackrest.repo1-s3-key": &s.S3KeyID, "pgbackrest.repo1-s3-key-secret": &s.S3Key,
 	}
 	if b.Cluster.Backups.Encrypted { // otherwise it may be a setting of the plan
 		all["pgbackrest.repo1-cipher-pass"] = &s.BackupKey
@@ -42,7 +41,7 @@ func (j *join) mergeEdits() (err error) {
 
 // baseOf returns the file as the former plan had it. The record has no secrets. So each one that differs is tried as the
 // bundle's and as the file's, until the record's checksum fits. If none does, they all count as changes of the plan.
-func (j *join) baseOf(s *step, own spec.Document) (text []byte) {
+func (j *join) baseOf(s *step, own plan.Document) (text []byte) {
 	former := j.Bundle
 	former.Cluster = j.before.Cluster
 	secrets := secretsByKey(&former)
@@ -65,9 +64,9 @@ func (j *join) baseOf(s *step, own spec.Document) (text []byte) {
 }
 
 // rendered returns one of a host's files, or nil if it has no such file.
-func rendered(b spec.Bundle, facts render.Facts, path string) []byte {
-	files, _ := render.Files(b, facts, "/") // plan reports a template that doesn't work
-	if at := slices.IndexFunc(files, func(f render.File) bool { return f.Path == path }); at >= 0 {
+func rendered(b plan.Bundle, facts plan.Facts, path string) []byte {
+	files, _ := plan.Render(b, facts, "/") // plan reports a template that doesn't work
+	if at := slices.IndexFunc(files, func(f plan.File) bool { return f.Path == path }); at >= 0 {
 		return files[at].Text
 	}
 	return nil
@@ -76,7 +75,7 @@ func rendered(b spec.Bundle, facts render.Facts, path string) []byte {
 // wroteLast reports whether the latest join has meant this text for a path, apart from the comments of former releases.
 func (r *record) wroteLast(path string, text []byte) bool {
 	known := r.Files[path]
-	former, older := render.WithFormerComments(text)
+	former, older := plan.WithFormerComments(text)
 	return len(known) > 0 && slices.Contains([]string{checksum(text), checksum(former), checksum(older)}, known[len(known)-1])
 }
 
@@ -102,18 +101,18 @@ func (j *join) keepDefaults() {
 }
 
 func (j *join) merge(s *step) error {
-	own, errOwn := spec.ParseDocument(s.Path, s.found)
-	next, errNext := spec.ParseDocument(s.Path, s.Text)
+	own, errOwn := plan.ParseDocument(s.Path, s.found)
+	next, errNext := plan.ParseDocument(s.Path, s.Text)
 	if readable := errOwn == nil && errNext == nil; !readable {
 		return nil
 	}
 	baseText := j.baseOf(s, own)
-	base, _ := spec.ParseDocument(s.Path, baseText) // it is empty if the former plan lacked the file
+	base, _ := plan.ParseDocument(s.Path, baseText) // it is empty if the former plan lacked the file
 	changed := false
-	for _, d := range spec.Compare(own, next) {
+	for _, d := range plan.Compare(own, next) {
 		was := base.Values[d.Key]
 		if s.behind { // what the file lacks has never arrived
-			was = spec.Without(was, spec.Without(was, d.Old))
+			was = plan.Without(was, plan.Without(was, d.Old))
 		}
 		values, ok := j.resolve(d, was)
 		if !ok && !s.behind {
@@ -127,12 +126,12 @@ func (j *join) merge(s *step) error {
 		return nil
 	}
 	s.verdict, s.behind = edited, false
-	s.edits = slices.DeleteFunc(spec.Compare(next, own), func(d spec.Difference) bool {
+	s.edits = slices.DeleteFunc(plan.Compare(next, own), func(d plan.Difference) bool {
 		return strings.HasPrefix(d.Key, "bootstrap.") // it has had its effect
 	})
-	former, older := render.WithFormerComments(baseText)
+	former, older := plan.WithFormerComments(baseText)
 	switch ours := slices.Concat(s.Text, baseText, former, older); {
-	case len(spec.Compare(next, own)) == 0 && !s.linked && !hasOtherComments(s.found, ours): // the edits have been moved
+	case len(plan.Compare(next, own)) == 0 && !s.linked && !hasOtherComments(s.found, ours): // the edits have been moved
 		s.verdict, s.merged = current, s.Text
 	case changed:
 		s.merged = own.Text()
@@ -146,9 +145,9 @@ func hasOtherComments(text, ours []byte) bool {
 }
 
 // resolve chooses between the file's value, which is Old, and the plan's. was is what the plan had before.
-func (j *join) resolve(d spec.Difference, was []string) (values []string, ok bool) {
+func (j *join) resolve(d plan.Difference, was []string) (values []string, ok bool) {
 	switch {
-	case len(d.New) > 0 && slices.Contains(render.SidecarKeys, d.Key): // baseOf can't find the former one
+	case len(d.New) > 0 && slices.Contains(plan.SidecarKeys, d.Key): // baseOf can't find the former one
 		return d.New, true
 	case j.isShared(d):
 		return nil, true
@@ -156,12 +155,12 @@ func (j *join) resolve(d spec.Difference, was []string) (values []string, ok boo
 		return d.Old, true
 	case slices.Equal(was, d.Old):
 		return d.New, true
-	case slices.Contains([]string{spec.HBA, "raft.partner_addrs", "etcd3.hosts", "regent.router.members", "regent.pgbouncer.members"}, d.Key):
-		return spec.MergeList(was, d.Old, d.New), true
+	case slices.Contains([]string{plan.HBA, "raft.partner_addrs", "etcd3.hosts", "regent.router.members", "regent.pgbouncer.members"}, d.Key):
+		return plan.MergeList(was, d.Old, d.New), true
 	case j.Settings().Sets(d.Key):
 		return d.New, true
 	}
-	return d.Old, render.Sized(d.Key) || len(d.New) == 0 || d.Key == "postgresql.bin_dir"
+	return d.Old, plan.Sized(d.Key) || len(d.New) == 0 || d.Key == "postgresql.bin_dir"
 }
 
 // asPlanned fails if an edit keeps something from the host that the plan asks for. An edit of a mere default doesn't.
@@ -173,7 +172,7 @@ func (j *join) asPlanned() (err error) {
 		}
 		for _, d := range s.edits {
 			asked := j.Settings().Sets(d.Key) || secretsByKey(&j.Bundle)[d.Key] != nil
-			if asked && len(spec.Without(d.Old, d.New)) > 0 {
+			if asked && len(plan.Without(d.Old, d.New)) > 0 {
 				err = errors.Join(err, fmt.Errorf("%s in %s was changed by hand. Put that value into cluster.yml or secrets.yml, "+
 					"or move the file away and repeat the command", d.Key, s.Path))
 			}
@@ -189,11 +188,11 @@ func (j *join) asPlanned() (err error) {
 }
 
 // timerOverride returns the file of `systemctl edit`, if it sets anything.
-func (j *join) timerOverride() (string, []spec.Difference) {
-	path := filepath.Join(filepath.Dir(render.TimerFile), "override.conf")
+func (j *join) timerOverride() (string, []plan.Difference) {
+	path := filepath.Join(filepath.Dir(plan.TimerFile), "override.conf")
 	text, _ := nolink.Read(j.host.path(path)) // most hosts have none
-	edits := slices.DeleteFunc(spec.CompareFiles(path, nil, text), func(d spec.Difference) bool {
-		return !strings.HasPrefix(d.Key, spec.Timer)
+	edits := slices.DeleteFunc(plan.CompareFiles(path, nil, text), func(d plan.Difference) bool {
+		return !strings.HasPrefix(d.Key, plan.Timer)
 	})
 	if !j.IsMember() || len(edits) == 0 {
 		return "", nil
@@ -207,12 +206,12 @@ func (j *join) movableEdits() (edits map[string]string, keys []string) {
 	edits = map[string]string{}
 	for _, s := range j.steps {
 		for _, d := range s.edits {
-			movable := func(text string) bool { return new(spec.Settings).Add(d.Key, text) }
-			if !j.IsMember() || !slices.ContainsFunc(spec.Without(d.New, d.Old), movable) {
+			movable := func(text string) bool { return new(plan.Settings).Add(d.Key, text) }
+			if !j.IsMember() || !slices.ContainsFunc(plan.Without(d.New, d.Old), movable) {
 				continue
 			}
 			keys = append(keys, d.Key)
-			if s.Path == render.MemberFile && d.Key != spec.HBA && len(d.New) == 1 && spec.Hide(d.Key, d.New[0]) == d.New[0] {
+			if s.Path == plan.MemberFile && d.Key != plan.HBA && len(d.New) == 1 && plan.Hide(d.Key, d.New[0]) == d.New[0] {
 				edits[d.Key] = d.New[0]
 			}
 		}
@@ -221,16 +220,16 @@ func (j *join) movableEdits() (edits map[string]string, keys []string) {
 }
 
 // howToMove says what cluster.yml needs to have the edits of a file.
-func howToMove(path string, edits []spec.Difference) (advice string) {
-	var movable spec.Settings
+func howToMove(path string, edits []plan.Difference) (advice string) {
+	var movable plan.Settings
 	var others []string
 	for _, d := range edits {
 		values, moved := d.New, false
-		if d.Key == spec.HBA {
-			values = spec.Without(d.New, d.Old)
+		if d.Key == plan.HBA {
+			values = plan.Without(d.New, d.Old)
 		}
 		for _, text := range values {
-			moved = movable.Add(d.Key, spec.Hide(d.Key, text)) || moved
+			moved = movable.Add(d.Key, plan.Hide(d.Key, text)) || moved
 		}
 		if !moved {
 			others = append(others, d.Key)
@@ -238,7 +237,7 @@ func howToMove(path string, edits []spec.Difference) (advice string) {
 	}
 	if len(movable.All()) > 0 {
 		advice = fmt.Sprintf("Warning: a new host would lack your changes in %s. Add these lines to cluster.yml, at the left margin "+
-			"or, for this host alone, in its entry. Then apply the plan again:\n\n%s\n", path, spec.Encode("", movable))
+			"or, for this host alone, in its entry. Then apply the plan again:\n\n%s\n", path, plan.Encode("", movable))
 	}
 	if len(others) > 0 {
 		advice += fmt.Sprintf("Warning: cluster.yml cannot hold these changes in %s, so a new host would lack them: %s\n",

@@ -8,14 +8,13 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // member is a host that a7e6c35 has joined.
 type member struct {
 	host
-	spec.Bundle
+	plan.Bundle
 }
 
 func newMember(t *testing.T) *member {
@@ -28,10 +27,10 @@ func newMember(t *testing.T) *member {
 	r, err := readRecord(m.tree)
 	m.expect(err)
 	r.Host.Facts.FormerDefaults = true
-	files, err := render.Files(m.Bundle, r.Host.Facts, "/")
+	files, err := plan.Render(m.Bundle, r.Host.Facts, "/")
 	m.expect(err)
 	for _, f := range files {
-		_, text := render.WithFormerComments(f.Text)
+		_, text := plan.WithFormerComments(f.Text)
 		m.put(f.Path, string(text))
 		if checksum(text) != r.Files[f.Path][0] {
 			t.Fatalf("%s is not as a7e6c35 wrote it, so a merge can't tell who has changed a password:\n%s", f.Path, text)
@@ -79,46 +78,46 @@ func (m *member) rejoin() (advice string, err error) {
 }
 
 func TestEditsHoldBesideThePlanAndCanBeMoved(t *testing.T) {
-	m, stanza := newMember(t), render.PgBackRestFile("shop")
-	m.edit(render.MemberFile, "shared_buffers: 6025MB", "shared_buffers: 1GB # mine\n    log_file_mode: '0640'")
-	m.edit(render.MemberFile, "  pg_ident:", "    - hostssl a b all reject\n  pg_ident:")
+	m, stanza := newMember(t), plan.PgBackRestFile("shop")
+	m.edit(plan.MemberFile, "shared_buffers: 6025MB", "shared_buffers: 1GB # mine\n    log_file_mode: '0640'")
+	m.edit(plan.MemberFile, "  pg_ident:", "    - hostssl a b all reject\n  pg_ident:")
 	m.edit(stanza, "full=7", "full=30")
 	m.Secrets.Replication, m.Cluster.Clients = "second", []string{"10.9.0.0/16"}
 	m.Cluster.Add("pgbackrest.compress-type", "zst")
 	advice, err := m.rejoin()
 	m.expect(err)
-	m.has(render.MemberFile, "1GB # mine", "'0640'", `password: "second"`,
+	m.has(plan.MemberFile, "1GB # mine", "'0640'", `password: "second"`,
 		"samehost scram-sha-256\n    - \"hostssl all all 10.9.0.0/16 scram-sha-256\"\n    - hostssl a b all reject\n  pg_ident")
 	m.has(stanza, "full=30\n", "compress-type=zst\n")
 
-	m.expect(spec.Decode([]byte(advice), &m.Cluster.Settings))
+	m.expect(plan.Decode([]byte(advice), &m.Cluster.Settings))
 	if advice, err := m.rejoin(); advice != "" || err != nil {
 		t.Errorf("after the move: %s, %v", advice, err)
 	}
-	m.has(render.MemberFile, "1GB # mine")
+	m.has(plan.MemberFile, "1GB # mine")
 	m.has(stanza, "from cluster.yml", "full=30\n")
 }
 
 func TestAMemberKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
 	for name, change := range map[string]func(*member){
 		"nothing":              func(*member) {},
-		"an edit":              func(m *member) { m.edit(render.MemberFile, "6025MB", "1GB") },
+		"an edit":              func(m *member) { m.edit(plan.MemberFile, "6025MB", "1GB") },
 		"a password":           func(m *member) { m.Secrets.REST += "x" },
-		"both":                 func(m *member) { m.edit(render.MemberFile, "6025MB", "1GB"); m.Secrets.REST += "x" },
-		"the file, moved away": func(m *member) { m.expect(os.Remove(m.path(render.MemberFile))) },
+		"both":                 func(m *member) { m.edit(plan.MemberFile, "6025MB", "1GB"); m.Secrets.REST += "x" },
+		"the file, moved away": func(m *member) { m.expect(os.Remove(m.path(plan.MemberFile))) },
 	} {
 		for _, switchedBy0eb5a2f := range []bool{false, true} {
 			m := newMember(t)
 			if switchedBy0eb5a2f {
 				r, _ := readRecord(m.tree)
-				m.expect(m.join(render.MemberFile + "=" + string(rendered(m.Bundle, r.Host.Facts, render.MemberFile))))
+				m.expect(m.join(plan.MemberFile + "=" + string(rendered(m.Bundle, r.Host.Facts, plan.MemberFile))))
 			}
 			change(m)
 			limits := func(planned *bool) bool {
 				m.Cluster.LimitMemberSlots = planned
 				_, err := m.rejoin()
 				m.expect(err)
-				c, err := config.Parse(render.MemberFile, []byte(m.read(render.MemberFile)))
+				c, err := config.Parse(plan.MemberFile, []byte(m.read(plan.MemberFile)))
 				m.expect(err)
 				return c.Regent.LimitMemberSlots
 			}
@@ -131,7 +130,7 @@ func TestAMemberKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
 }
 
 func TestARouterKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
-	file := render.RouterFile("shop")
+	file := plan.RouterFile("shop")
 	for sample, on := range map[string]bool{"a7e6c35": false, "0eb5a2f": true, "a host that is added": true} {
 		h := newHost(t)
 		record, _ := os.ReadFile("testdata/joined-" + sample) // a new host has none
@@ -144,7 +143,7 @@ func TestARouterKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
 			r, err := readRecord(h.tree)
 			h.expect(err)
 			b.Cluster.OneStandby = planned
-			j := &join{Bundle: b, host: h.tree, record: r, before: r.of(b), facts: render.Facts{Router: render.DefaultRouter}}
+			j := &join{Bundle: b, host: h.tree, record: r, before: r.of(b), facts: plan.Facts{Router: plan.DefaultRouter}}
 			h.expect(j.plan())
 			r.set(&joined{For: b.For, Cluster: b.Cluster, Facts: j.facts})
 			h.expect(r.apply(h.tree, j.steps))
@@ -160,27 +159,27 @@ func TestARouterKeepsTheDefaultsOfItsFirstJoin(t *testing.T) {
 
 func TestAPasswordThatAnEarlierReleaseLeftBesideTheFileArrives(t *testing.T) {
 	m := newMember(t)
-	m.edit(render.MemberFile, "6025MB", "1GB")
+	m.edit(plan.MemberFile, "6025MB", "1GB")
 	m.Secrets.Superuser, m.Cluster.Clients = "second", []string{"10.0.0.0/24", "10.9.0.0/16"}
 	r, _ := readRecord(m.tree)
 	r.Host.Facts.FormerDefaults = true
-	files, _ := render.Files(m.Bundle, r.Host.Facts, "/")
+	files, _ := plan.Render(m.Bundle, r.Host.Facts, "/")
 	steps, err := r.compare(m.tree, files)
 	r.Host.Cluster = m.Cluster
 	m.expect(errors.Join(err, r.apply(m.tree, steps)))
-	m.has(render.MemberFile+newSuffix, `"second"`)
+	m.has(plan.MemberFile+newSuffix, `"second"`)
 	_, err = m.rejoin()
-	m.expect(err, render.MemberFile+newSuffix+"=")
-	m.has(render.MemberFile, "1GB", `"second"`, "10.9.0.0/16")
+	m.expect(err, plan.MemberFile+newSuffix+"=")
+	m.has(plan.MemberFile, "1GB", `"second"`, "10.9.0.0/16")
 }
 
 func TestAHostThatIsNotAsPlannedFailsEachTime(t *testing.T) {
 	for cause, change := range map[string]func(*member){
-		"superuser.password": func(m *member) { m.edit(render.MemberFile, m.Secrets.Superuser, "mine"); m.Secrets.REST = "second" },
-		"NOT applied":        func(m *member) { m.edit(render.MemberFile, "6025MB", "&mine 1GB"); m.Secrets.REST = "second" },
-		"cut this host off":  func(m *member) { m.edit(render.MemberFile, "6025MB", "mine"); m.Secrets.Raft = "second" },
-		"ports cannot":       func(m *member) { m.edit(render.MemberFile, "6025MB", "mine"); m.Cluster.Ports.REST++ },
-		"leave a gap":        func(m *member) { m.edit(render.MemberFile, "6025MB", "mine"); m.Cluster.Backups.To = "" },
+		"superuser.password": func(m *member) { m.edit(plan.MemberFile, m.Secrets.Superuser, "mine"); m.Secrets.REST = "second" },
+		"NOT applied":        func(m *member) { m.edit(plan.MemberFile, "6025MB", "&mine 1GB"); m.Secrets.REST = "second" },
+		"cut this host off":  func(m *member) { m.edit(plan.MemberFile, "6025MB", "mine"); m.Secrets.Raft = "second" },
+		"ports cannot":       func(m *member) { m.edit(plan.MemberFile, "6025MB", "mine"); m.Cluster.Ports.REST++ },
+		"leave a gap":        func(m *member) { m.edit(plan.MemberFile, "6025MB", "mine"); m.Cluster.Backups.To = "" },
 	} {
 		m := newMember(t)
 		change(m)
@@ -189,7 +188,7 @@ func TestAHostThatIsNotAsPlannedFailsEachTime(t *testing.T) {
 				t.Errorf("want %q: %v", cause, err)
 			}
 		}
-		m.has(render.MemberFile, "mine")
+		m.has(plan.MemberFile, "mine")
 	}
 }
 
@@ -204,9 +203,9 @@ func TestANewHostDeletesNoBackupByDefault(t *testing.T) {
 
 func TestAWorkingURIStays(t *testing.T) {
 	m := newMember(t)
-	m.put(render.ClientDir("shop")+"/uri", "works")
+	m.put(plan.ClientDir("shop")+"/uri", "works")
 	j := &join{Bundle: m.Bundle, host: m.tree, before: &joined{Cluster: m.Cluster}}
-	j.For, j.Cluster.Creation.User = spec.Clients, "blog"
+	j.For, j.Cluster.Creation.User = plan.Clients, "blog"
 	if err := j.checkLogin(); err == nil || !strings.Contains(err.Error(), "--user shop") {
 		t.Error(err)
 	}
@@ -214,7 +213,7 @@ func TestAWorkingURIStays(t *testing.T) {
 
 func TestOnlyAResizedHostGetsNewSizes(t *testing.T) {
 	for now, want := range map[int]int{7990: 8000, 16000: 16000, 4000: 4000} {
-		if got := resized(render.Facts{MemoryMB: 8000}, now, 2).MemoryMB; got != want {
+		if got := resized(plan.Facts{MemoryMB: 8000}, now, 2).MemoryMB; got != want {
 			t.Errorf("%d MB count as %d", now, got)
 		}
 	}

@@ -11,8 +11,7 @@ import (
 
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // Findings say what a join would do on this host. They have no secrets.
@@ -38,7 +37,7 @@ type Findings struct {
 }
 
 // Examine runs the checks of Join for `regent apply`, and changes nothing.
-func Examine(ctx context.Context, a *session.App, b spec.Bundle, o Options) (f Findings, err error) {
+func Examine(ctx context.Context, a *session.App, b plan.Bundle, o Options) (f Findings, err error) {
 	o.Check = true
 	j := &join{Options: o, Bundle: b, app: a, source: b.For + ".tar", host: tree{root: "/"}, driven: true}
 	err = j.checked(ctx, func() error {
@@ -49,17 +48,17 @@ func Examine(ctx context.Context, a *session.App, b spec.Bundle, o Options) (f F
 }
 
 // Apply is Join for `regent apply`. finished is false if the host runs, but has yet to get its role.
-func Apply(ctx context.Context, a *session.App, b spec.Bundle, o Options) (finished bool, err error) {
+func Apply(ctx context.Context, a *session.App, b plan.Bundle, o Options) (finished bool, err error) {
 	j := &join{Options: o, Bundle: b, app: a, source: b.For + ".tar", host: tree{root: "/"}, driven: true}
 	err = j.checked(ctx, func() error { return j.carryOut(ctx) })
 	return !j.waits, err
 }
 
 // Installed returns the member or witness that this host has joined as, and its cluster's ID. All are zero if there is none.
-func Installed() (h spec.Host, clusterID string, hasData bool) {
+func Installed() (h plan.Host, clusterID string, hasData bool) {
 	if r, err := readRecord(tree{root: "/"}); err == nil && r.Host != nil { // the checks report an error
 		h, _ = r.Host.Cluster.Host(r.Host.For)
-		return spec.Host{Name: h.Name, Address: h.Address, Witness: h.Witness}, r.Host.Cluster.ID, (&join{before: r.Host}).hasData()
+		return plan.Host{Name: h.Name, Address: h.Address, Witness: h.Witness}, r.Host.Cluster.ID, (&join{before: r.Host}).hasData()
 	}
 	return h, "", false
 }
@@ -72,7 +71,7 @@ func (j *join) findings(ctx context.Context) Findings {
 	for _, s := range j.steps {
 		if s.written() != nil {
 			f.Changes = append(f.Changes, s.Path)
-			f.Trust = f.Trust || strings.HasSuffix(s.Path, "/"+spec.CAFile) || strings.HasSuffix(s.Path, "/"+spec.KeyFile)
+			f.Trust = f.Trust || strings.HasSuffix(s.Path, "/"+plan.CAFile) || strings.HasSuffix(s.Path, "/"+plan.KeyFile)
 		}
 		differences, lines := j.shown(s)
 		for _, line := range lines {
@@ -80,8 +79,8 @@ func (j *join) findings(ctx context.Context) Findings {
 		}
 		for _, d := range differences {
 			f.TakenAway = append(f.TakenAway, d.TakenAway()...)
-			f.Trust = f.Trust || d.Key == "raft.password" || d.Key == spec.AcceptedPassword
-			if name, is := strings.CutPrefix(d.Key, spec.Parameters+"."); is {
+			f.Trust = f.Trust || d.Key == "raft.password" || d.Key == plan.AcceptedPassword
+			if name, is := strings.CutPrefix(d.Key, plan.Parameters+"."); is {
 				f.Parameters = append(f.Parameters, name)
 			}
 			if role := roleOf(d.Key, j.Cluster); role != "" && len(d.Old) > 0 && len(d.New) > 0 {
@@ -91,17 +90,17 @@ func (j *join) findings(ctx context.Context) Findings {
 	}
 	// An edit that has moved into the plan changes no other file.
 	note, damaged := j.readNote()
-	stale := !bytes.Equal(spec.Encode("", note.Own), spec.Encode("", j.Host().Settings))
+	stale := !bytes.Equal(plan.Encode("", note.Own), plan.Encode("", j.Host().Settings))
 	if j.IsMember() && (damaged || stale && f.Changes == nil) {
-		f.Changes = append(f.Changes, render.PlannedFile)
+		f.Changes = append(f.Changes, plan.PlannedFile)
 	}
 	j.adviseOnEdits()
 	f.Edits, f.Edited = j.movableEdits()
-	if hasUnit := j.For != spec.Clients || j.facts.Router > 0; hasUnit && !j.running(ctx) {
+	if hasUnit := j.For != plan.Clients || j.facts.Router > 0; hasUnit && !j.running(ctx) {
 		f.Stopped, f.Changes = true, append(f.Changes, "start "+j.unit())
 	}
 	for _, unit := range []string{j.poolUnit(), j.sidecarUnit()} {
-		if !render.HasPool(j.Bundle) {
+		if !plan.HasPool(j.Bundle) {
 			break
 		}
 		if active, _ := isActive(ctx, unit); !active { // a start does no harm to one that runs
@@ -114,8 +113,8 @@ func (j *join) findings(ctx context.Context) Findings {
 	if len(f.Changes) == 0 && j.isUnfinished() {
 		f.Changes = []string{"finish the last change, which was interrupted or has failed"}
 	}
-	if text, err := nolink.Read(render.TLSDir + "/" + spec.CertFile); err == nil && j.IsMember() {
-		chain, err := spec.Certificates(text)
+	if text, err := nolink.Read(plan.TLSDir + "/" + plan.CertFile); err == nil && j.IsMember() {
+		chain, err := plan.Certificates(text)
 		f.Expired = err != nil || chain[0].NotAfter.Before(j.app.Env.Now())
 	}
 	return f
@@ -131,19 +130,19 @@ func (j *join) firstChanges() []string {
 			lines = append(lines, "restore the backup "+j.repository.latest.Label+" and all archived WAL from "+j.Cluster.Backups.To)
 		}
 		return lines
-	case j.For != spec.Clients:
+	case j.For != plan.Clients:
 		return []string{"set up a witness"}
-	case render.HasPool(j.Bundle):
-		return []string{fmt.Sprint("write ", render.ClientDir(j.Cluster.Name), ", and start the pool at localhost:", j.Cluster.PoolAt())}
+	case plan.HasPool(j.Bundle):
+		return []string{fmt.Sprint("write ", plan.ClientDir(j.Cluster.Name), ", and start the pool at localhost:", j.Cluster.PoolAt())}
 	case j.facts.Router > 0:
-		return []string{"write " + render.ClientDir(j.Cluster.Name) + ", and start the router at " + j.facts.Router.Addresses()[0]}
+		return []string{"write " + plan.ClientDir(j.Cluster.Name) + ", and start the router at " + j.facts.Router.Addresses()[0]}
 	}
-	return []string{"write " + render.ClientDir(j.Cluster.Name)}
+	return []string{"write " + plan.ClientDir(j.Cluster.Name)}
 }
 
-func roleOf(key string, c spec.Cluster) string {
+func roleOf(key string, c plan.Cluster) string {
 	return map[string]string{
-		"postgresql.authentication.superuser.password": spec.Superuser, "postgresql.authentication.replication.password": spec.Replication,
+		"postgresql.authentication.superuser.password": plan.Superuser, "postgresql.authentication.replication.password": plan.Replication,
 		"bootstrap.users." + c.Creation.User + ".password": c.Creation.User,
 	}[key]
 }
@@ -151,14 +150,14 @@ func roleOf(key string, c spec.Cluster) string {
 // unfinishedFile exists from before the first file is written until the host has its role. Without it, a certificate that
 // was written and never loaded would look as planned.
 func (j *join) unfinishedFile() string {
-	if j.For == spec.Clients {
-		return render.RecordFile + "." + j.Cluster.Name + ".clients.unfinished"
+	if j.For == plan.Clients {
+		return plan.RecordFile + "." + j.Cluster.Name + ".clients.unfinished"
 	}
-	return render.RecordFile + ".unfinished"
+	return plan.RecordFile + ".unfinished"
 }
 
 func (j *join) isUnfinished() bool {
-	lacksVote := j.For != spec.Clients && !j.before.Voted && slices.ContainsFunc(j.Cluster.Voters(), j.Host().Is)
+	lacksVote := j.For != plan.Clients && !j.before.Voted && slices.ContainsFunc(j.Cluster.Voters(), j.Host().Is)
 	return exists(j.unfinishedFile()) || lacksVote
 }
 
@@ -173,7 +172,7 @@ func (j *join) carryOut(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		err = j.host.write(render.File{Path: j.unfinishedFile(), Access: render.RootOnly})
+		err = j.host.write(plan.File{Path: j.unfinishedFile(), Access: plan.RootOnly})
 	}
 	if err == nil {
 		err = j.install(ctx)
@@ -184,7 +183,7 @@ func (j *join) carryOut(ctx context.Context) error {
 	switch {
 	case err != nil:
 		return err
-	case j.For == spec.Clients:
+	case j.For == plan.Clients:
 		err = j.startClient(ctx)
 	default:
 		err = j.start(ctx)

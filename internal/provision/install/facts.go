@@ -19,7 +19,7 @@ import (
 	"unicode"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // findFacts measures the host at its first join. Later runs keep those facts, unless the host was resized.
@@ -37,7 +37,7 @@ func (j *join) findFacts(ctx context.Context) error {
 	if j.hasData() {
 		return errors.Join(j.keepFacts(ctx), j.checkVerifyDir(ctx))
 	}
-	j.facts = render.Facts{MemoryMB: memoryMB(), CPUs: runtime.NumCPU(), SocketDir: socketDir()}
+	j.facts = plan.Facts{MemoryMB: memoryMB(), CPUs: runtime.NumCPU(), SocketDir: socketDir()}
 	if j.before != nil {
 		j.facts = j.before.Facts
 	}
@@ -61,7 +61,7 @@ func (j *join) findFacts(ctx context.Context) error {
 }
 
 // resized ignores a small change of the memory, as after a new kernel, because that would ask for a restart.
-func resized(f render.Facts, memoryMB, cpus int) render.Facts {
+func resized(f plan.Facts, memoryMB, cpus int) plan.Facts {
 	f.CPUs = cpus
 	if max(memoryMB-f.MemoryMB, f.MemoryMB-memoryMB) > f.MemoryMB/20 {
 		f.MemoryMB = memoryMB
@@ -72,7 +72,7 @@ func resized(f render.Facts, memoryMB, cpus int) render.Facts {
 // keepFacts is for a member that has data. Only its binaries may change, as they do in a major upgrade.
 func (j *join) keepFacts(ctx context.Context) error {
 	if j.facts = j.before.Facts; !j.facts.Creates {
-		j.facts.Restoring = render.Restoring{}
+		j.facts.Restoring = plan.Restoring{}
 	}
 	switch {
 	case j.DataDir != "" && j.DataDir != j.facts.DataDir:
@@ -112,7 +112,7 @@ func (j *join) upgradedBinDir(ctx context.Context, major int) string {
 
 // verdictOnMemberFile tells, before the new text is known, whether somebody has edited the member's file.
 func (j *join) verdictOnMemberFile() verdict {
-	steps, _ := j.record.compare(j.host, []render.File{{Path: render.MemberFile}}) // plan reports an error
+	steps, _ := j.record.compare(j.host, []plan.File{{Path: plan.MemberFile}}) // plan reports an error
 	return steps[0].verdict
 }
 

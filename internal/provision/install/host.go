@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // systemPath is the PATH of systemd's services. Checks must find what the agent will find, not what root's shell does.
@@ -104,11 +104,11 @@ type tree struct {
 func (t tree) path(name string) string { return filepath.Join(t.root, name) }
 
 // owner returns the user and group of a file. -1 keeps those of the process.
-func (t tree) owner(access render.Access) (uid, gid int) {
+func (t tree) owner(access plan.Access) (uid, gid int) {
 	switch access {
-	case render.PostgresGroup:
+	case plan.PostgresGroup:
 		return -1, int(t.postgres.Gid)
-	case render.PostgresOnly:
+	case plan.PostgresOnly:
 		return int(t.postgres.Uid), int(t.postgres.Gid)
 	default:
 		return -1, -1
@@ -116,7 +116,7 @@ func (t tree) owner(access render.Access) (uid, gid int) {
 }
 
 // write replaces a file at once. An existing file keeps its owner and mode, which are the administrator's to change.
-func (t tree) write(f render.File) error {
+func (t tree) write(f plan.File) error {
 	path, mode := t.path(f.Path), f.Access.Mode()
 	uid, gid := t.owner(f.Access)
 	if info, err := nolink.Stat(path); err == nil {
@@ -144,9 +144,9 @@ func (t tree) makeDir(dir string) error {
 	uid, gid, mode := -1, -1, fs.FileMode(0o755)
 	switch {
 	case t.postgres == nil:
-	case dir == render.ConfigDir || dir == render.TLSDir:
+	case dir == plan.ConfigDir || dir == plan.TLSDir:
 		gid, mode = int(t.postgres.Gid), 0o750
-	case dir == filepath.Dir(render.RaftDir):
+	case dir == filepath.Dir(plan.RaftDir):
 		uid, gid, mode = int(t.postgres.Uid), int(t.postgres.Gid), 0o750
 	}
 	return nolink.Mkdir(t.path(dir), nolink.Owner{UID: uid, GID: gid, Mode: mode})

@@ -12,13 +12,12 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // checkIdentity refuses a bundle that is for another host or cluster, or older than the installed one.
 func (j *join) checkIdentity(ctx context.Context) error {
-	if j.For != spec.Clients {
+	if j.For != plan.Clients {
 		if err := j.checkAddress(ctx); err != nil {
 			return err
 		}
@@ -27,9 +26,9 @@ func (j *join) checkIdentity(ctx context.Context) error {
 	switch {
 	case was == nil:
 		return j.checkUnused()
-	case was.Cluster.ID != j.Cluster.ID && j.For == spec.Clients:
+	case was.Cluster.ID != j.Cluster.ID && j.For == plan.Clients:
 		return fmt.Errorf("this host has the files of another cluster that is also called %s. If that one is gone, delete %s",
-			j.Cluster.Name, render.ClientDir(j.Cluster.Name))
+			j.Cluster.Name, plan.ClientDir(j.Cluster.Name))
 	case was.Cluster.ID != j.Cluster.ID:
 		return fmt.Errorf("this host has joined the cluster %s as %s, and %s is from another directory of `regent init`%s",
 			was.Cluster.Name, was.For, j.source, j.howToStartOver())
@@ -51,7 +50,7 @@ func (j *join) checkChange() error {
 	was, now, name := j.before.Cluster, j.Cluster, j.For
 	writes := j.verdictOn(j.configFile()) == due
 	moves := writes || j.changes(`\.(connect_address|self_addr)$`)
-	movesBackups := writes || j.verdictOn(render.PgBackRestFile(now.Name)) == due || j.changes(`repo1-(type|path|s3-bucket)$|archive_command$`)
+	movesBackups := writes || j.verdictOn(plan.PgBackRestFile(now.Name)) == due || j.changes(`repo1-(type|path|s3-bucket)$|archive_command$`)
 	before, _ := was.Host(name)
 	after, _ := now.Host(name)
 	switch {
@@ -68,7 +67,7 @@ func (j *join) checkChange() error {
 		return fmt.Errorf("the cluster archives its WAL in %s, and changing that on one member would leave a gap. "+
 			"Move the backups with `regent apply`, or run `regent init %s --backups %s`",
 			was.Backups.To, now.Name, shellquote.Join(was.Backups.To))
-	case j.moves() && slices.ContainsFunc(j.Settings().PgBackRest, func(v spec.Value) bool { return strings.HasPrefix(v.Name, formerRepo) }):
+	case j.moves() && slices.ContainsFunc(j.Settings().PgBackRest, func(v plan.Value) bool { return strings.HasPrefix(v.Name, formerRepo) }):
 		return errors.New("a move of the backups needs pgBackRest's fourth repository for itself: give yours another number")
 	case was.Backups.To != "" && was.Stanza() != now.Stanza():
 		return fmt.Errorf("the cluster archives its WAL in the stanza %s, and changing that would leave a gap: "+
@@ -86,8 +85,8 @@ func (j *join) checkChange() error {
 
 // checkLogin keeps a working connection string, because a later plan creates no database or user.
 func (j *join) checkLogin() error {
-	uri := render.ClientDir(j.Cluster.Name) + "/uri"
-	if j.For != spec.Clients || j.before == nil || !exists(j.host.path(uri)) {
+	uri := plan.ClientDir(j.Cluster.Name) + "/uri"
+	if j.For != plan.Clients || j.before == nil || !exists(j.host.path(uri)) {
 		return nil
 	}
 	was, now := j.before.Cluster.Creation, j.Cluster.Creation
@@ -105,21 +104,21 @@ func (j *join) howToStartOver() string {
 		return ""
 	}
 	paths := slices.DeleteFunc(slices.Sorted(maps.Keys(j.record.Files)), func(path string) bool {
-		return strings.HasPrefix(path, render.ClientDir("")) && !strings.HasPrefix(path, render.ClientDir(j.before.Cluster.Name)+"/")
+		return strings.HasPrefix(path, plan.ClientDir("")) && !strings.HasPrefix(path, plan.ClientDir(j.before.Cluster.Name)+"/")
 	})
 	return ".\nIt has no database. If that cluster was never created, start over with:\n  systemctl disable --now regent regent-witness\n" +
-		"  rm -rf " + shellquote.Join(append(paths, render.RaftDir, recordFile, render.PlannedFile)...)
+		"  rm -rf " + shellquote.Join(append(paths, plan.RaftDir, recordFile, plan.PlannedFile)...)
 }
 
 // checkUnused refuses a host on which somebody has set up a member or witness by hand.
 func (j *join) checkUnused() error {
-	for _, path := range []string{render.MemberFile, render.WitnessFile} {
-		if j.For != spec.Clients && exists(path) {
+	for _, path := range []string{plan.MemberFile, plan.WitnessFile} {
+		if j.For != plan.Clients && exists(path) {
 			return fmt.Errorf("%s exists, so this host belongs to a cluster that `regent join` has not set up", path)
 		}
 	}
-	if j.For != spec.Clients && hasEntries(render.RaftDir) {
-		return fmt.Errorf("%s has the store of an earlier cluster. If that is gone for good, move the directory away", render.RaftDir)
+	if j.For != plan.Clients && hasEntries(plan.RaftDir) {
+		return fmt.Errorf("%s has the store of an earlier cluster. If that is gone for good, move the directory away", plan.RaftDir)
 	}
 	return nil
 }

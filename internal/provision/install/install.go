@@ -27,8 +27,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/catalog"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -54,14 +53,14 @@ type Options struct {
 // join is one run.
 type join struct {
 	Options
-	spec.Bundle
+	plan.Bundle
 	app    *session.App
 	source string
 	host   tree
 	record *record
 	// before is what an earlier run has installed for this bundle's host, or nil.
 	before *joined
-	facts  render.Facts
+	facts  plan.Facts
 	steps  []step
 	// repository is what the checks have found in it. It is zero if they didn't look.
 	repository repository
@@ -117,17 +116,17 @@ func (j *join) checked(ctx context.Context, work func() error) error {
 	return work()
 }
 
-func readBundle(path string) (spec.Bundle, error) {
+func readBundle(path string) (plan.Bundle, error) {
 	file, err := nolink.Open(path)
 	if err != nil {
-		return spec.Bundle{}, fmt.Errorf("read the bundle: %w", err)
+		return plan.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
 	defer file.Close()
-	text, err := io.ReadAll(io.LimitReader(file, spec.MaxBundleSize))
+	text, err := io.ReadAll(io.LimitReader(file, plan.MaxBundleSize))
 	if err != nil {
-		return spec.Bundle{}, fmt.Errorf("read the bundle: %w", err)
+		return plan.Bundle{}, fmt.Errorf("read the bundle: %w", err)
 	}
-	b, err := spec.ReadBundle(text)
+	b, err := plan.ReadBundle(text)
 	if err != nil {
 		return b, fmt.Errorf("%s %w", path, err)
 	}
@@ -158,13 +157,13 @@ func (j *join) check(ctx context.Context) (err error) {
 	if (j.DiscardWrites || j.Timeline != 0) && !j.Restore && j.Original == nil && !j.hasData() {
 		return errors.New("--discard-writes and --timeline need --restore, or a clone")
 	}
-	if j.For != spec.Clients && j.Router != "" {
+	if j.For != plan.Clients && j.Router != "" {
 		return errors.New("--router is only for clients.tar")
 	}
 	if j.record, err = readRecord(j.host); err != nil {
 		return err
 	}
-	if j.For != spec.Clients || exists(render.ClientDir(j.Cluster.Name)) { // a client leaves by deleting its files
+	if j.For != plan.Clients || exists(plan.ClientDir(j.Cluster.Name)) { // a client leaves by deleting its files
 		j.before = j.record.of(j.Bundle)
 	}
 	if j.driven && j.hasData() { // these options are for the cluster's new members
@@ -173,7 +172,7 @@ func (j *join) check(ctx context.Context) (err error) {
 	if err := j.checkIdentity(ctx); err != nil {
 		return err
 	}
-	if j.host.postgres, err = lookUpPostgres(); j.For == spec.Clients {
+	if j.host.postgres, err = lookUpPostgres(); j.For == plan.Clients {
 		if err := j.checkClient(ctx); err != nil { // only a pool needs that user
 			return err
 		}
@@ -243,15 +242,15 @@ func (j *join) checkMember(ctx context.Context) error {
 }
 
 func (j *join) checkCertificate() error {
-	_, err := spec.VerifyCert(j.Files[spec.CAFile], j.Files[spec.CertFile], j.Files[spec.KeyFile], j.app.Env.Now())
+	_, err := plan.VerifyCert(j.Files[plan.CAFile], j.Files[plan.CertFile], j.Files[plan.KeyFile], j.app.Env.Now())
 	return err
 }
 
 func (j *join) plan() error {
 	j.keepDefaults()
-	files, err := render.Files(j.Bundle, j.facts, "/")
-	if j.IsMember() && len(j.Settings().Timer) == 0 && j.record.Files[render.TimerFile] != nil {
-		files = append(files, render.Timer(nil))
+	files, err := plan.Render(j.Bundle, j.facts, "/")
+	if j.IsMember() && len(j.Settings().Timer) == 0 && j.record.Files[plan.TimerFile] != nil {
+		files = append(files, plan.TimerUnit(nil))
 	}
 	if err == nil {
 		j.steps, err = j.record.compare(j.host, slices.DeleteFunc(files, j.isKept))
@@ -271,11 +270,11 @@ func (j *join) install(ctx context.Context) error {
 	}
 	now := &joined{For: j.For, Made: j.Made, Cluster: j.Cluster, Facts: j.facts}
 	if j.before != nil {
-		now.Applied, now.Voted = j.before.Applied, j.before.Voted && j.Host().Voter && hasEntries(render.RaftDir)
+		now.Applied, now.Voted = j.before.Applied, j.before.Voted && j.Host().Voter && hasEntries(plan.RaftDir)
 	}
 	j.record.set(now)
-	if j.For != spec.Clients {
-		if err := j.host.makeDir(filepath.Dir(render.RaftDir)); err != nil {
+	if j.For != plan.Clients {
+		if err := j.host.makeDir(filepath.Dir(plan.RaftDir)); err != nil {
 			return err
 		}
 	}
@@ -325,7 +324,7 @@ func (j *join) adviseOnEdits() {
 func (j *join) changes(pattern string) bool {
 	keys := regexp.MustCompile(pattern)
 	return slices.ContainsFunc(j.steps, func(s step) bool {
-		return slices.ContainsFunc(s.differences(), func(d spec.Difference) bool { return keys.MatchString(d.Key) })
+		return slices.ContainsFunc(s.differences(), func(d plan.Difference) bool { return keys.MatchString(d.Key) })
 	})
 }
 
@@ -340,7 +339,7 @@ func (j *join) verdictOn(path string) verdict {
 }
 
 func (j *join) unit() string {
-	if j.For == spec.Clients {
+	if j.For == plan.Clients {
 		return "regent-router@" + j.Cluster.Name + ".service"
 	}
 	if j.IsMember() {
@@ -350,13 +349,13 @@ func (j *join) unit() string {
 }
 
 func (j *join) configFile() string {
-	if j.For == spec.Clients {
-		return render.RouterFile(j.Cluster.Name)
+	if j.For == plan.Clients {
+		return plan.RouterFile(j.Cluster.Name)
 	}
 	if j.IsMember() {
-		return render.MemberFile
+		return plan.MemberFile
 	}
-	return render.WitnessFile
+	return plan.WitnessFile
 }
 
 // hasData reports whether an earlier run's member has a database. That of a restore counts only when the agent has finished it.

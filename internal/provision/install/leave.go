@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // Retire stops a member or witness, and erases its secrets. The database stays, and so does the record, by which the host can
@@ -26,12 +25,12 @@ func Retire(ctx context.Context) error {
 		"regent.service", "regent-witness.service"); err != nil {
 		return err
 	}
-	paths := []string{render.PlannedFile, render.LoginsFile}
+	paths := []string{plan.PlannedFile, plan.LoginsFile}
 	if dir := r.Host.Facts.DataDir; dir != "" {
 		paths = append(paths, dir+".regent/pgpass")
 	}
 	for path := range r.Files {
-		if !strings.HasPrefix(path, render.ClientDir("")) {
+		if !strings.HasPrefix(path, plan.ClientDir("")) {
 			paths = append(paths, path, path+newSuffix)
 		}
 	}
@@ -40,9 +39,9 @@ func Retire(ctx context.Context) error {
 			return err
 		}
 	}
-	r.Host.Cluster, r.Host.Applied = render.Public(r.Host.Cluster), ""
-	if _, missing := nolink.Stat(render.RaftDir); !errors.Is(missing, fs.ErrNotExist) {
-		err = nolink.Rename(render.RaftDir, "raft.removed-"+time.Now().UTC().Format("20060102T150405"))
+	r.Host.Cluster, r.Host.Applied = plan.Public(r.Host.Cluster), ""
+	if _, missing := nolink.Stat(plan.RaftDir); !errors.Is(missing, fs.ErrNotExist) {
+		err = nolink.Rename(plan.RaftDir, "raft.removed-"+time.Now().UTC().Format("20060102T150405"))
 	}
 	return errors.Join(err, r.save(t))
 }
@@ -55,18 +54,18 @@ func RetireClient(ctx context.Context, name, id string) error {
 	if err != nil || was == nil {
 		return err
 	}
-	j := &join{Bundle: spec.Bundle{For: spec.Clients, Cluster: was.Cluster}}
+	j := &join{Bundle: plan.Bundle{For: plan.Clients, Cluster: was.Cluster}}
 	if err := systemctl(ctx, "disable", "--now", j.sidecarUnit(), j.poolUnit(), j.unit()); err != nil {
 		return err
 	}
-	dir, authority := render.ClientDir(name), render.ClientFile(name, spec.CAFile)
+	dir, authority := plan.ClientDir(name), plan.ClientFile(name, plan.CAFile)
 	trusted, _ := nolink.Read(authority) // only a member needs it
 	if err := nolink.RemoveAll(dir); err != nil {
 		return err
 	}
 	isMember := r.Host != nil && r.Host.Cluster.ID == id
 	if isMember && trusted != nil {
-		err = t.write(render.File{Path: authority, Text: trusted})
+		err = t.write(plan.File{Path: authority, Text: trusted})
 	}
 	for _, path := range slices.Collect(maps.Keys(r.Files)) {
 		if strings.HasPrefix(path, dir+"/") && !(isMember && path == authority) {

@@ -15,8 +15,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // checkLost refuses a restore beside a cluster that still runs, because both would write to one archive.
@@ -34,7 +33,7 @@ func (j *join) checkLost(ctx context.Context) error {
 }
 
 // CheckLost fails if a member of the cluster may run at one of the addresses.
-func CheckLost(ctx context.Context, c spec.Cluster, former []string) error {
+func CheckLost(ctx context.Context, c plan.Cluster, former []string) error {
 	return (&join{Former: former, Cluster: c}).askFormer(ctx)
 }
 
@@ -50,8 +49,8 @@ func (j *join) notLost(sign string) error {
 
 // askFormer fails if a former member answers with data, or may do so. askPeers has asked those that are still in the plan.
 func (j *join) askFormer(ctx context.Context) (unclear error) {
-	noted, _ := url.QueryUnescape(j.repository.latest.Annotation[render.MembersAnnotation]) // a backup may lack it
-	addresses := spec.Without(slices.Concat(strings.Fields(noted), j.Former), j.restAddresses())
+	noted, _ := url.QueryUnescape(j.repository.latest.Annotation[plan.MembersAnnotation]) // a backup may lack it
+	addresses := plan.Without(slices.Concat(strings.Fields(noted), j.Former), j.restAddresses())
 	// Its certificate may be from another authority. Nothing secret is sent, and an answer can only cause a refusal.
 	for i, a := range askAll(ctx, &tls.Config{InsecureSkipVerify: true}, addresses) { //nolint:gosec // see above
 		switch {

@@ -14,8 +14,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestARestoreIsRefusedWhileAFormerMemberAnswers(t *testing.T) {
@@ -29,7 +28,7 @@ func TestARestoreIsRefusedWhileAFormerMemberAnswers(t *testing.T) {
 		defer member.Close()
 		address := member.Listener.Addr().String()
 		byBackup, byPlan := &join{Restore: true}, &join{Restore: true, Former: []string{address}}
-		byBackup.repository.latest.Annotation = map[string]string{render.MembersAnnotation: url.QueryEscape(address)}
+		byBackup.repository.latest.Annotation = map[string]string{plan.MembersAnnotation: url.QueryEscape(address)}
 		for _, j := range []*join{byBackup, byPlan} {
 			j.Cluster.Name = "shop"
 			if err := j.checkLost(t.Context()); (err != nil) != refused || refused && !strings.Contains(err.Error(), "--clone-of shop") {
@@ -49,14 +48,14 @@ func TestARestoreIsRefusedWhileAMembersPortIsOpenAndGivesNoStatus(t *testing.T) 
 	gone := orPanic(net.Listen("tcp", "127.0.0.1:0"))
 	_ = gone.Close()
 	for l, refused := range map[net.Listener]bool{hangs: true, fails.Listener: true, gone: false} {
-		err := CheckLost(t.Context(), spec.Cluster{Name: "shop"}, []string{l.Addr().String()})
+		err := CheckLost(t.Context(), plan.Cluster{Name: "shop"}, []string{l.Addr().String()})
 		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "may still run at "+l.Addr().String()) {
 			t.Errorf("to be refused: %t, got %v", refused, err)
 		}
 	}
 
 	j := &join{Restore: true, For: "pg1"} // that host has stayed in the plan
-	j.Cluster.Hosts, j.Cluster.Ports.REST = []spec.Host{{Name: "pg2", Address: "127.0.0.1"}}, hangs.Addr().(*net.TCPAddr).Port
+	j.Cluster.Hosts, j.Cluster.Ports.REST = []plan.Host{{Name: "pg2", Address: "127.0.0.1"}}, hangs.Addr().(*net.TCPAddr).Port
 	j.peers = orPanic(j.askPeers(t.Context()))
 	if err := j.checkLost(t.Context()); err == nil || !strings.Contains(err.Error(), "may still run") {
 		t.Errorf("a planned member hangs: %v", err)
@@ -111,7 +110,7 @@ func TestARestoreWaitsOnlyForAnArchiveThatMayStillGrow(t *testing.T) {
 func TestTheWaitForTheArchiveFollowsThePlan(t *testing.T) {
 	for value, want := range map[string]time.Duration{"0": 70, "120": 130, "5min": 310, "2 min": 130, "1h": 910, "soon": 70} {
 		j := new(join)
-		j.Cluster.PostgreSQL.Parameters = spec.Values{{Name: "archive_timeout", Text: value}}
+		j.Cluster.PostgreSQL.Parameters = plan.Values{{Name: "archive_timeout", Text: value}}
 		if got := j.quietArchive(); got != want*time.Second {
 			t.Errorf("%s: %s", value, got)
 		}

@@ -12,8 +12,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // `regent apply` moves the backups in three steps. Until the last, the former repository gets all WAL, and so stays whole.
@@ -22,12 +21,12 @@ import (
 //  2. The primary makes a full backup, which goes to the first (BackUpMoved).
 //  3. Each member deletes formerFile (EndMove). So that file also says that a move is unfinished.
 
-func formerFile(c spec.Cluster) string { return render.PgBackRestFile(c.Name + ".former") }
+func formerFile(c plan.Cluster) string { return plan.PgBackRestFile(c.Name + ".former") }
 
 const (
 	// formerRepo is the last repository that every release of pgBackRest allows. So the plan's own further ones can stay.
 	formerRepo = "repo4-"
-	formerCA   = render.TLSDir + "/former-" + spec.S3CAFile
+	formerCA   = plan.TLSDir + "/former-" + plan.S3CAFile
 )
 
 // moves reports whether this run gives a member with data another place for its backups.
@@ -56,17 +55,17 @@ func (j *join) beginMove(ctx context.Context) error {
 
 // keepFormer writes formerFile. That of an unfinished move stays, because only its repository is known to be whole.
 func (j *join) keepFormer() error {
-	path := render.PgBackRestFile(j.Cluster.Name)
+	path := plan.PgBackRestFile(j.Cluster.Name)
 	s := j.steps[slices.IndexFunc(j.steps, func(s step) bool { return s.Path == path })] // moves has found a change in it
-	former := render.File{Path: formerFile(j.Cluster), Text: asFormer(path, s.found, j.Cluster), Access: render.PostgresGroup}
+	former := plan.File{Path: formerFile(j.Cluster), Text: asFormer(path, s.found, j.Cluster), Access: plan.PostgresGroup}
 	if kept, err := nolink.Read(j.host.path(former.Path)); err == nil {
 		if placeIn(kept) != placeIn(asFormer(path, s.Text, j.Cluster)) {
 			return nil
 		}
 		former.Text = nil // the move is taken back, and pgBackRest refuses a repository twice
 	}
-	if ca, err := nolink.Read(j.host.path(render.TLSDir + "/" + spec.S3CAFile)); err == nil { // the new one may replace it
-		if err := j.host.write(render.File{Path: formerCA, Text: ca, Access: render.PostgresGroup}); err != nil {
+	if ca, err := nolink.Read(j.host.path(plan.TLSDir + "/" + plan.S3CAFile)); err == nil { // the new one may replace it
+		if err := j.host.write(plan.File{Path: formerCA, Text: ca, Access: plan.PostgresGroup}); err != nil {
 			return err
 		}
 	}
@@ -74,14 +73,14 @@ func (j *join) keepFormer() error {
 }
 
 // asFormer turns the first repository of a file into one from which nothing expires.
-func asFormer(path string, file []byte, c spec.Cluster) []byte {
+func asFormer(path string, file []byte, c plan.Cluster) []byte {
 	text := "# The former repository gets the WAL too, until `regent apply` has moved the backups.\n[" + c.Stanza() + "]\n" +
 		formerRepo + "retention-full=9999999\n"
-	d, _ := spec.ParseDocument(path, file) // pgBackRest's file always parses
+	d, _ := plan.ParseDocument(path, file) // pgBackRest's file always parses
 	for _, key := range slices.Sorted(maps.Keys(d.Values)) {
-		if name, is := strings.CutPrefix(key, spec.PgBackRest+".repo1-"); is && !strings.HasPrefix(name, "retention-") {
+		if name, is := strings.CutPrefix(key, plan.PgBackRest+".repo1-"); is && !strings.HasPrefix(name, "retention-") {
 			for _, value := range d.Values[key] {
-				text += formerRepo + name + "=" + strings.Replace(value, render.TLSDir+"/"+spec.S3CAFile, formerCA, 1) + "\n"
+				text += formerRepo + name + "=" + strings.Replace(value, plan.TLSDir+"/"+plan.S3CAFile, formerCA, 1) + "\n"
 			}
 		}
 	}
@@ -117,7 +116,7 @@ func BackUpMoved(ctx context.Context) (string, error) {
 	}
 	// A restore needs the histories of the timelines, and PostgreSQL archives each only once.
 	histories, _ := filepath.Glob(filepath.Join(j.facts.DataDir, "pg_wal", "*.history")) // the first timeline has none
-	onlyNew := "--config=" + render.PgBackRestFile(j.Cluster.Name)
+	onlyNew := "--config=" + plan.PgBackRestFile(j.Cluster.Name)
 	for _, file := range histories {
 		if _, err := j.pgbackrest(ctx, onlyNew, "--no-archive-async", "archive-push", file); err != nil {
 			return "", fmt.Errorf("archive %s: %w", file, err)
@@ -125,7 +124,7 @@ func BackUpMoved(ctx context.Context) (string, error) {
 	}
 	begun := time.Now().Unix()
 	// The variable keeps the expiry that follows a backup away from the former repository.
-	if _, err := run(ctx, nil, "env", "PGBACKREST_REPO=1", "regent", "backup", "--full", render.MemberFile); err != nil {
+	if _, err := run(ctx, nil, "env", "PGBACKREST_REPO=1", "regent", "backup", "--full", plan.MemberFile); err != nil {
 		return "", fmt.Errorf("%w\nThe WAL goes to both repositories. If the former is gone for good, empty %s on all members, "+
 			"and wait until the primary archives again, which can take ten minutes", err, formerFile(j.Cluster))
 	}

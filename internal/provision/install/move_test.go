@@ -4,14 +4,14 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestTheFormerRepositoryKeepsItsKeysAndLosesNothing(t *testing.T) {
 	h := newHost(t)
 	const former = "/etc/pgbackrest/conf.d/shop.former.conf"
 	move := func(from, to string) {
-		s := step{Path: render.PgBackRestFile("shop"), found: []byte("[shop]\n" + from), Text: []byte("[shop]\n" + to)}
+		s := step{Path: plan.PgBackRestFile("shop"), found: []byte("[shop]\n" + from), Text: []byte("[shop]\n" + to)}
 		j := &join{host: h.tree, steps: []step{s}}
 		j.Cluster.Name = "shop"
 		h.expect(j.keepFormer())

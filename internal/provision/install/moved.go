@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // A repository that the backups have left looks like that of a cluster that was lost at that moment. An older copy of the plan
 // would restore it, without all later writes. So a file there says where they went.
 
-func movedFile(c spec.Cluster) string { return c.Stanza() + ".moved" }
+func movedFile(c plan.Cluster) string { return c.Stanza() + ".moved" }
 
 // markMoved writes that file to the former repository, and removes it from the present one, to which a move may have gone back.
 func (j *join) markMoved(ctx context.Context) error {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/kballard/go-shellquote"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -39,18 +39,18 @@ var (
 
 // checkPaths refuses a value that names a file or directory which the user postgres can't use. `postgres -C` opens none, and
 // most of them would keep the server from starting, perhaps only after the next reboot.
-func (j *join) checkPaths(ctx context.Context, v spec.Value) error {
+func (j *join) checkPaths(ctx context.Context, v plan.Value) error {
 	var u use
 	var paths []string
 	switch v.Section {
-	case spec.Parameters:
+	case plan.Parameters:
 		if missing := j.missingLibraries(ctx, v); len(missing) > 0 {
 			return fmt.Errorf("install %s first, so that the user postgres can read it", strings.Join(missing, ", "))
 		}
 		u, paths = j.pathsOfParameter(strings.ToLower(v.Name), v.Text)
-	case spec.PgBackRest:
+	case plan.PgBackRest:
 		u, paths = pathsOfOption(v, j.Settings().PgBackRest)
-	case spec.HBA:
+	case plan.HBA:
 		u, paths = readsFile, pathsOfRule(v.Text)
 	}
 	for _, path := range paths {
@@ -96,7 +96,7 @@ func (j *join) pathsOfParameter(name, text string) (use, []string) {
 	return use{}, nil
 }
 
-func pathsOfOption(v spec.Value, all spec.Values) (use, []string) {
+func pathsOfOption(v plan.Value, all plan.Values) (use, []string) {
 	switch name := repoPrefix.ReplaceAllString(v.Name, ""); {
 	case regexp.MustCompile(`-(ca|cert|key)-file$`).MatchString(name) || name == "gcs-key" && all.Get(v.Name+"-type") != "token":
 		return readsFile, []string{v.Text}
@@ -119,7 +119,7 @@ func pathsOfRule(rule string) (paths []string) {
 	return paths
 }
 
-func (j *join) checkPath(ctx context.Context, v spec.Value, u use, written string) error {
+func (j *join) checkPath(ctx context.Context, v plan.Value, u use, written string) error {
 	path := j.fromDataDir(written)
 	if inner, err := filepath.Rel(j.facts.DataDir, path); err == nil && filepath.IsLocal(inner) && !j.hasData() {
 		return j.checkFuturePath(v, u, inner)
@@ -145,8 +145,8 @@ func (j *join) checkPath(ctx context.Context, v spec.Value, u use, written strin
 
 // checkFuturePath is for a path within a data directory that is still empty. A copy of another member may bring the file. That
 // member has checked it, if the setting is for all.
-func (j *join) checkFuturePath(v spec.Value, u use, inner string) error {
-	own := slices.ContainsFunc(j.Host().All(), func(other spec.Value) bool { return other.Key() == v.Key() && other.Text == v.Text })
+func (j *join) checkFuturePath(v plan.Value, u use, inner string) error {
+	own := slices.ContainsFunc(j.Host().All(), func(other plan.Value) bool { return other.Key() == v.Key() && other.Text == v.Text })
 	switch copied := j.peers.created || j.facts.Restore || j.Cluster.StandbyOf != nil; {
 	case inner == "." && strings.HasPrefix(u.tests, "d") || strings.Count(inner, "/") < u.created:
 		return nil
@@ -181,7 +181,7 @@ func (j *join) may(ctx context.Context, tests, path string) bool {
 }
 
 // missingLibraries returns those that a parameter names and PostgreSQL would not find.
-func (j *join) missingLibraries(ctx context.Context, v spec.Value) []string {
+func (j *join) missingLibraries(ctx context.Context, v plan.Value) []string {
 	dirs, names := j.libraryPath(), pgconf.LibraryList(v.Text)
 	switch strings.ToLower(v.Name) {
 	case "shared_preload_libraries", "session_preload_libraries", "oauth_validator_libraries", "archive_library":

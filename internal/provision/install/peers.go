@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/internal/client/restclient"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const askTimeout = 3 * time.Second
@@ -21,7 +21,7 @@ const askTimeout = 3 * time.Second
 // peers is what the other members have said.
 type peers struct {
 	// answering have an agent that runs.
-	answering []spec.Host
+	answering []plan.Host
 	// created is set if one of them has a database. version is the major version of one that runs, or 0.
 	created bool
 	version int
@@ -107,14 +107,14 @@ func (j *join) restAddresses() (all []string) {
 	}
 	if first := j.Cluster.StandbyOf; first != nil {
 		for _, address := range first.Addresses {
-			all = append(all, spec.Host{Address: address}.At(first.Ports.REST))
+			all = append(all, plan.Host{Address: address}.At(first.Ports.REST))
 		}
 	}
 	return all
 }
 
 // listens reports whether the port of a host's embedded store accepts a connection.
-func (j *join) listens(ctx context.Context, h spec.Host) bool {
+func (j *join) listens(ctx context.Context, h plan.Host) bool {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	return j.app.Env.Connect(ctx, h.At(j.Cluster.Ports.Raft)) == nil
@@ -122,6 +122,6 @@ func (j *join) listens(ctx context.Context, h spec.Host) bool {
 
 func (j *join) trust() *tls.Config {
 	pool := x509.NewCertPool()
-	pool.AppendCertsFromPEM(j.Files[spec.CAFile])
+	pool.AppendCertsFromPEM(j.Files[plan.CAFile])
 	return &tls.Config{RootCAs: pool, MinVersion: tls.VersionTLS12}
 }

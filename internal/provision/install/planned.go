@@ -14,8 +14,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // notePlan leaves what `regent doctor` and the assessment of health need to compare the members.
@@ -24,15 +23,15 @@ func (j *join) notePlan() error {
 		return nil
 	}
 	former, _ := j.readNote() // a damaged one is replaced
-	text := spec.Encode("# Written by `regent join`, for `regent list` and `regent doctor`. Do not edit.\n",
-		render.Planned{Made: j.Made, Shared: j.Cluster.Settings, Own: j.Host().Settings, Summary: j.summary(former.Summary)})
-	return j.host.write(render.File{Path: render.PlannedFile, Text: text, Access: render.PostgresGroup})
+	text := plan.Encode("# Written by `regent join`, for `regent list` and `regent doctor`. Do not edit.\n",
+		plan.Planned{Made: j.Made, Shared: j.Cluster.Settings, Own: j.Host().Settings, Summary: j.summary(former.Summary)})
+	return j.host.write(plan.File{Path: plan.PlannedFile, Text: text, Access: plan.PostgresGroup})
 }
 
 // readNote returns zero for a note that is missing, as on a new host, or damaged.
-func (j *join) readNote() (note render.Planned, damaged bool) {
-	if text, _ := nolink.Read(j.host.path(render.PlannedFile)); yaml.Unmarshal(text, &note) != nil {
-		return render.Planned{}, true
+func (j *join) readNote() (note plan.Planned, damaged bool) {
+	if text, _ := nolink.Read(j.host.path(plan.PlannedFile)); yaml.Unmarshal(text, &note) != nil {
+		return plan.Planned{}, true
 	}
 	return note, false
 }
@@ -44,7 +43,7 @@ func (j *join) summary(former health.Plan) health.Plan {
 		return now
 	}
 	if slices.ContainsFunc(j.steps, func(s step) bool {
-		return (s.verdict == conflicting || s.behind) && (s.Path == render.MemberFile || s.Path == render.PgBackRestFile(j.Cluster.Name))
+		return (s.verdict == conflicting || s.behind) && (s.Path == plan.MemberFile || s.Path == plan.PgBackRestFile(j.Cluster.Name))
 	}) { // the changes have not arrived
 		if former.Made.IsZero() {
 			former.Made = j.before.Made
@@ -90,7 +89,7 @@ const (
 //
 // Members that different releases have joined compare these. So the name and the text of a part must never change, and a new part
 // must be empty unless the plan asks for it. The cluster's random ID is the key, so that a reader of reports can't try out passwords.
-func partsOf(b spec.Bundle, shares bool) map[string]string {
+func partsOf(b plan.Bundle, shares bool) map[string]string {
 	c, values := b.Cluster, map[string][]string{}
 	add := func(part string, texts ...string) {
 		if strings.Join(texts, "") != "" {
@@ -99,13 +98,13 @@ func partsOf(b spec.Bundle, shares bool) map[string]string {
 	}
 	var networks, voters []string
 	if shares {
-		c.PostgreSQL.Parameters = slices.DeleteFunc(slices.Clone(c.PostgreSQL.Parameters), render.IsShared)
+		c.PostgreSQL.Parameters = slices.DeleteFunc(slices.Clone(c.PostgreSQL.Parameters), plan.IsShared)
 	}
-	if shares && render.SharesRules(c) {
+	if shares && plan.SharesRules(c) {
 		c.Clients, c.PostgreSQL.HBA = nil, nil
 	}
 	for _, text := range c.Clients {
-		network, _ := spec.Network(text) // the description has been checked
+		network, _ := plan.Network(text) // the description has been checked
 		networks = append(networks, network.String())
 	}
 	for _, h := range c.Voters() {
@@ -119,7 +118,7 @@ func partsOf(b spec.Bundle, shares bool) map[string]string {
 	}
 	for _, v := range c.Settings.All() {
 		part := strings.ToLower(v.Key())
-		if v.Section == spec.HBA {
+		if v.Section == plan.HBA {
 			part = "pg_hba" // not the setting's key, because a host's own rules don't replace these
 		}
 		values[part] = append(values[part], v.Text)
@@ -137,11 +136,11 @@ func partsOf(b spec.Bundle, shares bool) map[string]string {
 		add("pool", "true")
 	}
 	add(partPasswords, passwordsInUse(b)...)
-	add(partAuthority, string(b.Files[spec.CAFile]))
-	if root := spec.RootOf(b.Files[spec.CertFile], b.Files[spec.CAFile]); root != nil {
+	add(partAuthority, string(b.Files[plan.CAFile]))
+	if root := plan.RootOf(b.Files[plan.CertFile], b.Files[plan.CAFile]); root != nil {
 		add(partAuthority, string(root.RawSubjectPublicKeyInfo))
 	}
-	for _, name := range []string{spec.S3CAFile, spec.StoreCAFile, spec.StoreCertFile} {
+	for _, name := range []string{plan.S3CAFile, plan.StoreCAFile, plan.StoreCertFile} {
 		add(name, string(b.Files[name]))
 	}
 	parts := map[string]string{}
@@ -154,7 +153,7 @@ func partsOf(b spec.Bundle, shares bool) map[string]string {
 }
 
 // passwordsInUse leaves out those of a store that the cluster doesn't have.
-func passwordsInUse(b spec.Bundle) []string {
+func passwordsInUse(b plan.Bundle) []string {
 	s := b.Secrets
 	all := []string{s.Application, s.Superuser, s.Replication, s.REST}
 	if _, _, s3 := b.Cluster.Backups.S3(); s3 {

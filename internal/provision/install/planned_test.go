@@ -11,11 +11,9 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/health/planned"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 func orPanic[T any](value T, err error) T {
@@ -33,49 +31,49 @@ func ownTree(t *testing.T) tree {
 
 // reportAfterJoin notes a member's current bundle on a new host, and reads that as its agent does.
 func reportAfterJoin(t *testing.T, dir, name string, before *joined) (health.Report, *joined) {
-	j := &join{Bundle: orPanic(spec.ReadBundle(orPanic(os.ReadFile(filepath.Join(dir, name+".tar"))))), host: ownTree(t), before: before}
+	j := &join{Bundle: orPanic(plan.ReadBundle(orPanic(os.ReadFile(filepath.Join(dir, name+".tar"))))), host: ownTree(t), before: before}
 	if err := j.notePlan(); err != nil {
 		t.Fatal(err)
 	}
 	if err := (&record{}).save(j.host); err != nil {
 		t.Fatal(err)
 	}
-	return health.Report{Member: events.NodeName(name), Plan: orPanic(planned.Read(j.host.path(render.MemberFile)))},
+	return health.Report{Member: events.NodeName(name), Plan: orPanic(config.ReadPlan(j.host.path(plan.MemberFile)))},
 		&joined{Made: j.Made, Cluster: j.Cluster}
 }
 
 // pg1 joins after each change, and pg2 is forgotten.
 func TestAForgottenMemberIsNamedIfItHadToJoin(t *testing.T) {
-	const workMem = spec.Parameters + ".work_mem"
-	options := func(change func(*spec.Cluster)) plan.Request { return plan.Request{Options: change} }
+	const workMem = plan.Parameters + ".work_mem"
+	options := func(change func(*plan.Cluster)) plan.Request { return plan.Request{Options: change} }
 	for name, c := range map[string]struct {
 		request plan.Request
 		lacks   string
 	}{
-		"a network":           {options(func(c *spec.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }), "clients"},
-		"a name":              {options(func(c *spec.Cluster) { c.Names = []string{"db.example.org"} }), "names"},
-		"a parameter":         {options(func(c *spec.Cluster) { c.Add(spec.Parameters+".jit", "off") }), spec.Parameters + ".jit"},
-		"a rule":              {options(func(c *spec.Cluster) { c.Add(spec.HBA, "hostssl a b all reject") }), "pg_hba"},
-		"backups":             {options(func(c *spec.Cluster) { c.Backups.To = "/srv/backup" }), "backups"},
+		"a network":           {options(func(c *plan.Cluster) { c.Clients = append(c.Clients, "10.9.0.0/16") }), "clients"},
+		"a name":              {options(func(c *plan.Cluster) { c.Names = []string{"db.example.org"} }), "names"},
+		"a parameter":         {options(func(c *plan.Cluster) { c.Add(plan.Parameters+".jit", "off") }), plan.Parameters + ".jit"},
+		"a rule":              {options(func(c *plan.Cluster) { c.Add(plan.HBA, "hostssl a b all reject") }), "pg_hba"},
+		"backups":             {options(func(c *plan.Cluster) { c.Backups.To = "/srv/backup" }), "backups"},
 		"a rotation":          {plan.Request{Rotate: 1}, "authority, passwords"},
-		"what pg2 overrides":  {options(func(c *spec.Cluster) { c.Add(workMem, "8MB") }), ""},
-		"a setting of pg1":    {options(func(c *spec.Cluster) { c.Hosts[0].Add(workMem, "8MB") }), ""},
+		"what pg2 overrides":  {options(func(c *plan.Cluster) { c.Add(workMem, "8MB") }), ""},
+		"a setting of pg1":    {options(func(c *plan.Cluster) { c.Hosts[0].Add(workMem, "8MB") }), ""},
 		"a renewal":           {plan.Request{Renew: true}, ""},
-		"a host with no vote": {plan.Request{Hosts: []spec.Host{{Name: "pg4", Address: "10.0.0.14"}}}, ""},
+		"a host with no vote": {plan.Request{Hosts: []plan.Host{{Name: "pg4", Address: "10.0.0.14"}}}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, now := filepath.Join(t.TempDir(), "shop"), time.Now()
-			orPanic(plan.Apply(plan.Request{Name: "shop", Dir: dir, Now: now, Options: func(c *spec.Cluster) {
+			orPanic(plan.Apply(plan.Request{Name: "shop", Dir: dir, Now: now, Options: func(c *plan.Cluster) {
 				c.Clients = []string{"10.0.0.0/24"}
 				c.Hosts[1].Add(workMem, "1MB")
-				c.Hosts[1].Add(spec.HBA, "hostssl c d all reject")
-			}, Hosts: []spec.Host{{Name: "pg1", Address: "10.0.0.11"}, {Name: "pg2", Address: "10.0.0.12"}, {Name: "pg3", Address: "10.0.0.13"}}}))
+				c.Hosts[1].Add(plan.HBA, "hostssl c d all reject")
+			}, Hosts: []plan.Host{{Name: "pg1", Address: "10.0.0.11"}, {Name: "pg2", Address: "10.0.0.12"}, {Name: "pg3", Address: "10.0.0.13"}}}))
 			_, before := reportAfterJoin(t, dir, "pg1", nil)
 			forgotten, _ := reportAfterJoin(t, dir, "pg2", nil)
 			r := c.request
 			r.Name, r.Dir, r.Now = "shop", dir, now.Add(time.Hour)
 			if r.Options == nil {
-				r.Options = func(*spec.Cluster) {}
+				r.Options = func(*plan.Cluster) {}
 			}
 			orPanic(plan.Apply(r))
 			first, _ := reportAfterJoin(t, dir, "pg1", before)
@@ -100,7 +98,7 @@ func TestAForgottenMemberIsNamedIfItHadToJoin(t *testing.T) {
 func TestOnlyADroppedAuthorityIsNoted(t *testing.T) {
 	var roots [2][]byte
 	for i := range roots {
-		roots[i], _, _ = spec.CreateAuthority("shop", time.Now())
+		roots[i], _, _ = plan.CreateAuthority("shop", time.Now())
 	}
 	former, next, both := roots[0], roots[1], slices.Concat(roots[0], roots[1])
 	for name, c := range map[string]struct{ found, text, noted []byte }{
@@ -118,8 +116,8 @@ func TestALoginIsSparedOnlyForItsAddressOrANewCertificate(t *testing.T) {
 	root := &x509.Certificate{}
 	root.Subject.SerialNumber = "NEWNEW22"
 	j := &join{}
-	j.Cluster.Hosts = []spec.Host{{Name: "pg1", Address: "10.0.0.11"}, {Name: "w", Address: "10.0.0.12", Witness: true}}
-	j.Cluster.StandbyOf = &spec.Remote{Addresses: []string{"fd00::1"}}
+	j.Cluster.Hosts = []plan.Host{{Name: "pg1", Address: "10.0.0.11"}, {Name: "w", Address: "10.0.0.12", Witness: true}}
+	j.Cluster.StandbyOf = &plan.Remote{Addresses: []string{"fd00::1"}}
 	hosts := j.plannedHosts(t.Context())
 	for _, c := range []struct {
 		from, cluster, serial string
@@ -141,7 +139,7 @@ func TestALoginIsSparedOnlyForItsAddressOrANewCertificate(t *testing.T) {
 func TestADamagedNoteIsFoundAndReplaced(t *testing.T) {
 	m := newMember(t)
 	j := &join{Bundle: m.Bundle, host: m.tree}
-	m.expect(j.host.write(render.File{Path: render.PlannedFile, Text: []byte("made: [")}))
+	m.expect(j.host.write(plan.File{Path: plan.PlannedFile, Text: []byte("made: [")}))
 	if _, damaged := j.readNote(); !damaged {
 		t.Error("the damage is not noticed")
 	}

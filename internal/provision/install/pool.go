@@ -18,8 +18,7 @@ import (
 	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // The minor versions of PgBouncer 1 from which a reload takes a new authority, and protocol-level prepared statements work.
@@ -33,8 +32,8 @@ func (j *join) sidecarUnit() string { return "regent-pgbouncer@" + j.Cluster.Nam
 
 // checkPool decides on the facts of an application's host that a pool adds, and completes the bundle with its certificate.
 func (j *join) checkPool(ctx context.Context) error {
-	j.facts.Direct = render.HasPool(j.Bundle) || j.before != nil && j.before.Facts.Direct
-	if !render.HasPool(j.Bundle) {
+	j.facts.Direct = plan.HasPool(j.Bundle) || j.before != nil && j.before.Facts.Direct
+	if !plan.HasPool(j.Bundle) {
 		return nil
 	}
 	if j.host.postgres == nil || unitProperty(ctx, j.poolUnit(), "LoadState") != "loaded" {
@@ -70,7 +69,7 @@ var listedUser = regexp.MustCompile(`(?m)^"((?:[^"]|"")*)" "(.*)"$`)
 //
 // The members of earlier releases did not have pool_users, so a directory that was recovered from one must not lock those out.
 func (j *join) barFormerUsers() error {
-	path := render.ClientFile(j.Cluster.Name, "userlist.txt")
+	path := plan.ClientFile(j.Cluster.Name, "userlist.txt")
 	text, _ := nolink.Read(j.host.path(path)) // a missing file has no users
 	if j.before == nil {
 		return nil
@@ -88,7 +87,7 @@ func (j *join) barFormerUsers() error {
 		case unedited && j.Recovered && !slices.Contains(j.before.Cluster.FurtherUsers(), name):
 			lost = append(lost, name)
 		case unedited:
-			users[name] = mark + checksum(append([]byte(name), j.Files[render.PoolKey]...))
+			users[name] = mark + checksum(append([]byte(name), j.Files[plan.PoolKey]...))
 		}
 	}
 	if len(lost) > 0 {
@@ -134,28 +133,28 @@ func (j *join) checkPoolPort(ctx context.Context, running bool) error {
 
 // certifyPool keeps the host's certificate if it works. A new one ends with its own authority, whose key is dropped.
 func (j *join) certifyPool() error {
-	cert, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolCert)) // a new host has neither
-	key, _ := nolink.Read(render.ClientFile(j.Cluster.Name, render.PoolKey))
+	cert, _ := nolink.Read(plan.ClientFile(j.Cluster.Name, plan.PoolCert)) // a new host has neither
+	key, _ := nolink.Read(plan.ClientFile(j.Cluster.Name, plan.PoolKey))
 	now := j.app.Env.Now()
-	if _, err := spec.VerifyCert(cert, cert, key, now); err != nil {
-		if cert, key, err = spec.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
+	if _, err := plan.VerifyCert(cert, cert, key, now); err != nil {
+		if cert, key, err = plan.ForLoopback("the pool of "+j.Cluster.Name, now); err != nil {
 			return err
 		}
 	}
-	j.Files[render.PoolCert], j.Files[render.PoolKey] = cert, key
+	j.Files[plan.PoolCert], j.Files[plan.PoolKey] = cert, key
 	return nil
 }
 
 // movesToPool reports whether a step changes a connection string that applications may be using into one for the pool.
 func movesToPool(s step) bool {
-	mark := []byte("/" + render.PoolCert)
-	return s.found != nil && s.Access == render.RootOnly && !bytes.Contains(s.found, mark) && bytes.Contains(s.Text, mark)
+	mark := []byte("/" + plan.PoolCert)
+	return s.found != nil && s.Access == plan.RootOnly && !bytes.Contains(s.found, mark) && bytes.Contains(s.Text, mark)
 }
 
 // startPool starts or reloads the pool and its sidecar. It never stops them, because applications may be using them.
 // Connection strings that work without the pool are replaced only when it has answered.
 func (j *join) startPool(ctx context.Context) error {
-	if !render.HasPool(j.Bundle) {
+	if !plan.HasPool(j.Bundle) {
 		if active, _ := isActive(ctx, j.poolUnit()); active { // it is only advice
 			j.app.Printf("The pool still runs, and is no longer paused for a switchover. When no application uses it, run "+
 				"`systemctl disable --now %s`. `regent list` then shows how to remove its warning.\n", j.poolUnit())
@@ -197,7 +196,7 @@ var errStandby = errors.New("a standby has answered")
 func (j *join) awaitPool(ctx context.Context) error {
 	config, err := pgclient.Params{
 		"host": "localhost", "port": strconv.Itoa(j.Cluster.PoolAt()), "dbname": j.Cluster.Creation.Database, "connect_timeout": "4",
-		"sslmode": "verify-full", "sslrootcert": render.ClientFile(j.Cluster.Name, render.PoolCert), "target_session_attrs": "any",
+		"sslmode": "verify-full", "sslrootcert": plan.ClientFile(j.Cluster.Name, plan.PoolCert), "target_session_attrs": "any",
 	}.Config()
 	if err != nil {
 		return err

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/base/pgclient"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/sandbox/fakepg"
 )
 
@@ -43,11 +43,11 @@ func TestAnEditedFileGetsTheSidecarsNewPassword(t *testing.T) {
 	m.expect(r.save(m.tree))
 	_, err = m.rejoin()
 	m.expect(err)
-	m.edit(render.MemberFile, "shared_buffers: 6025MB", "shared_buffers: 1GB")
-	before := m.read(render.MemberFile)
+	m.edit(plan.MemberFile, "shared_buffers: 6025MB", "shared_buffers: 1GB")
+	before := m.read(plan.MemberFile)
 	m.Secrets.Application = "second"
-	if _, err = m.rejoin(); err != nil || m.read(render.MemberFile) == before {
+	if _, err = m.rejoin(); err != nil || m.read(plan.MemberFile) == before {
 		t.Fatalf("%v:\n%s", err, before)
 	}
-	m.has(render.MemberFile, "shared_buffers: 1GB", "sidecar_password")
+	m.has(plan.MemberFile, "shared_buffers: 1GB", "sidecar_password")
 }

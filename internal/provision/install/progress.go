@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const (
@@ -120,18 +120,18 @@ func (w *watch) lacksVoters(ctx context.Context) bool {
 	if w.record.Host.Voted || w.hasData() || len(w.Cluster.Voters()) == 0 || !w.listens(ctx, w.Host()) {
 		return false
 	}
-	missing := slices.DeleteFunc(w.Cluster.Voters(), func(h spec.Host) bool { return w.listens(ctx, h) })
+	missing := slices.DeleteFunc(w.Cluster.Voters(), func(h plan.Host) bool { return w.listens(ctx, h) })
 	switch {
 	case len(missing) == 0 || ctx.Err() != nil:
 		return false
 	case w.driven:
-		w.app.Printf("%s is ready, and waits for %s.\n", w.For, spec.Names(missing))
+		w.app.Printf("%s is ready, and waits for %s.\n", w.For, plan.Names(missing))
 	case w.facts.Creates:
 		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there, and then here again: until then, applications cannot connect.\n",
-			w.For, spec.Names(missing))
+			w.For, plan.Names(missing))
 	default:
 		w.app.Printf("%s is ready, and waits for %s. Run `regent join` there. If you have, open the port %d between the hosts.\n",
-			w.For, spec.Names(missing), w.Cluster.Ports.Raft)
+			w.For, plan.Names(missing), w.Cluster.Ports.Raft)
 	}
 	return true
 }
@@ -207,12 +207,12 @@ func (w *watch) finish(ctx context.Context) error {
 	default:
 		w.app.Printf("%s is a streaming standby of the cluster %s.\n", w.For, w.Cluster.Name)
 	}
-	absent := slices.DeleteFunc(w.Cluster.Members(), func(h spec.Host) bool {
+	absent := slices.DeleteFunc(w.Cluster.Members(), func(h plan.Host) bool {
 		_, there := view.Member(events.NodeName(h.Name))
 		return there
 	})
 	if err == nil && len(absent) > 0 && w.IsMember() && !w.driven { // a witness is ready before the members have registered
-		w.app.Printf("Not in the cluster now: %s. Run `regent join` there.\n", spec.Names(absent))
+		w.app.Printf("Not in the cluster now: %s. Run `regent join` there.\n", plan.Names(absent))
 	}
 	return nil
 }

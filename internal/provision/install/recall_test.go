@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
@@ -25,7 +24,7 @@ func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
 	for name, address := range map[events.NodeName]string{"pg1": "10.0.0.11", "pg2": "10.0.0.12", "pg4": "[fd00::4]"} {
 		members = append(members, events.Member{Name: name, ConnURL: "postgres://" + address + ":5432/postgres"})
 	}
-	warnings := strings.Join(addOthers(&b, members, func(other events.Member) (p render.Planned, err error) {
+	warnings := strings.Join(addOthers(&b, members, func(other events.Member) (p plan.Planned, err error) {
 		if other.Name == "pg2" {
 			return p, errors.New("down")
 		}
@@ -46,7 +45,7 @@ func TestAMemberRecallsThePlanAndFindsTheOthers(t *testing.T) {
 
 func TestAStandbyClusterIsNotRestoredBesideThePrimary(t *testing.T) {
 	j := &join{}
-	j.Cluster.StandbyOf, j.Cluster.Backups.Stanza = &spec.Remote{Name: "shop"}, "shop"
+	j.Cluster.StandbyOf, j.Cluster.Backups.Stanza = &plan.Remote{Name: "shop"}, "shop"
 	for role, refuses := range map[string]bool{"primary": true, "standby_leader": false} {
 		answers := []peerAnswer{{err: errors.New("down")}, {}}
 		answers[1].Role, answers[1].ServerVersion = role, 150004

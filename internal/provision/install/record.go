@@ -14,12 +14,11 @@ import (
 	"unicode"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 const (
-	recordFile    = render.RecordFile
+	recordFile    = plan.RecordFile
 	recordComment = "# What `regent join` has installed on this host. By this it tells its own files from yours. Do not edit.\n"
 	recordFormat  = 1
 )
@@ -38,8 +37,8 @@ type record struct {
 type joined struct {
 	For     string       `yaml:"for"`
 	Made    time.Time    `yaml:"made"`
-	Cluster spec.Cluster `yaml:"cluster"`
-	Facts   render.Facts `yaml:"facts,omitempty"`
+	Cluster plan.Cluster `yaml:"cluster"`
+	Facts   plan.Facts   `yaml:"facts,omitempty"`
 	// Applied is the checksum of the configuration file with which the unit was last known to run.
 	Applied string `yaml:"applied,omitempty"`
 	// Voted is set when the host has been seen as a voter. If somebody removes that vote later, join respects it while
@@ -54,7 +53,7 @@ func readRecord(t tree) (*record, error) {
 		return r, nil
 	}
 	if err == nil {
-		err = spec.Decode(text, r)
+		err = plan.Decode(text, r)
 	}
 	if r.Format > recordFormat {
 		return nil, fmt.Errorf("%s was written by a later release of Regent: upgrade this host's package", recordFile)
@@ -73,19 +72,19 @@ func readRecord(t tree) (*record, error) {
 }
 
 func (r *record) save(t tree) error {
-	return t.write(render.File{Path: recordFile, Text: spec.Encode(recordComment, r), Access: render.RootOnly})
+	return t.write(plan.File{Path: recordFile, Text: plan.Encode(recordComment, r), Access: plan.RootOnly})
 }
 
 // of returns what was installed in the place that the bundle would take, or nil.
-func (r *record) of(b spec.Bundle) *joined {
-	if b.For == spec.Clients {
+func (r *record) of(b plan.Bundle) *joined {
+	if b.For == plan.Clients {
 		return r.Clients[b.Cluster.Name]
 	}
 	return r.Host
 }
 
 func (r *record) set(j *joined) {
-	if j.For == spec.Clients {
+	if j.For == plan.Clients {
 		r.Clients[j.Cluster.Name] = j
 	} else {
 		r.Host = j
@@ -108,7 +107,7 @@ const (
 const newSuffix = ".new"
 
 type step struct {
-	render.File
+	plan.File
 	verdict verdict
 	// found is the text on the host. linked is set if a link leads to it.
 	found  []byte
@@ -119,7 +118,7 @@ type step struct {
 	hasNew bool
 	// merged is the edited file with the plan's changes, if it has lacked any. edits lead from the plan to that file.
 	merged []byte
-	edits  []spec.Difference
+	edits  []plan.Difference
 }
 
 // written is the file's new text, or nil if it stays.
@@ -131,17 +130,17 @@ func (s step) written() []byte {
 }
 
 // differences are those that this run makes to a file that exists.
-func (s step) differences() []spec.Difference {
+func (s step) differences() []plan.Difference {
 	if s.found == nil || s.written() == nil {
 		return nil
 	}
-	return spec.CompareFiles(s.Path, s.found, s.written())
+	return plan.CompareFiles(s.Path, s.found, s.written())
 }
 
 func checksum(text []byte) string { return fmt.Sprintf("%x", sha256.Sum256(text)) }
 
 // compare decides what to do with each file. It refuses a path that has a file which join has never written.
-func (r *record) compare(t tree, files []render.File) (steps []step, err error) {
+func (r *record) compare(t tree, files []plan.File) (steps []step, err error) {
 	for _, f := range files {
 		info, statErr := os.Lstat(t.path(f.Path))
 		text, readErr := nolink.Read(t.path(f.Path))
@@ -166,14 +165,14 @@ func (r *record) compare(t tree, files []render.File) (steps []step, err error) 
 		s.behind = s.verdict >= edited && s.hasNew
 		steps = append(steps, s)
 	}
-	keepTogether(steps, spec.CertFile, spec.KeyFile)
-	keepTogether(steps, spec.StoreCertFile, spec.StoreKeyFile)
+	keepTogether(steps, plan.CertFile, plan.KeyFile)
+	keepTogether(steps, plan.StoreCertFile, plan.StoreKeyFile)
 	return steps, err
 }
 
 // keepTogether keeps a certificate if its key was replaced by hand, and the other way round.
 func keepTogether(steps []step, cert, key string) {
-	ofPair := func(s step) bool { return s.Path == render.TLSDir+"/"+cert || s.Path == render.TLSDir+"/"+key }
+	ofPair := func(s step) bool { return s.Path == plan.TLSDir+"/"+cert || s.Path == plan.TLSDir+"/"+key }
 	if slices.ContainsFunc(steps, func(s step) bool { return ofPair(s) && s.verdict >= edited }) {
 		for i, s := range steps {
 			if ofPair(s) && s.verdict == due {
@@ -207,10 +206,10 @@ func (r *record) apply(t tree, steps []step) error {
 
 func (s step) updateEdited(t tree) error {
 	if s.verdict == conflicting || s.behind {
-		return t.write(render.File{Path: s.Path + newSuffix, Text: s.Text, Access: s.Access})
+		return t.write(plan.File{Path: s.Path + newSuffix, Text: s.Text, Access: s.Access})
 	}
 	if s.merged != nil {
-		if err := t.write(render.File{Path: s.Path, Text: s.merged, Access: s.Access}); err != nil {
+		if err := t.write(plan.File{Path: s.Path, Text: s.merged, Access: s.Access}); err != nil {
 			return err
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // host is a tree whose user postgres is the test's.
@@ -24,10 +24,10 @@ func newHost(t *testing.T) host {
 // join installs files, each given as PATH=TEXT, with a record that is read from the disk.
 func (h host) join(files ...string) error {
 	h.Helper()
-	var all []render.File
+	var all []plan.File
 	for _, f := range files {
 		path, text, _ := strings.Cut(f, "=")
-		all = append(all, render.File{Path: path, Text: []byte(text), Access: render.PostgresGroup})
+		all = append(all, plan.File{Path: path, Text: []byte(text), Access: plan.PostgresGroup})
 	}
 	r, err := readRecord(h.tree)
 	if err != nil {
@@ -86,7 +86,7 @@ func TestAForeignFileIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 }
 
 func TestACertificateStaysWithAKeyThatWasReplaced(t *testing.T) {
-	const cert, key = render.TLSDir + "/server.crt", render.TLSDir + "/server.key"
+	const cert, key = plan.TLSDir + "/server.crt", plan.TLSDir + "/server.key"
 	h := newHost(t)
 	h.expect(h.join(cert+"=1", key+"=1"))
 	h.put(key, "mine")
@@ -125,7 +125,7 @@ func TestAStoredRecordStillOpens(t *testing.T) {
 	h := newHost(t)
 	h.put(recordFile, string(text))
 	r, err := readRecord(h.tree)
-	if err != nil || r.Host.For != "pg1" || r.Host.Facts.DataDir == "" || len(r.Files[render.MemberFile]) == 0 ||
+	if err != nil || r.Host.For != "pg1" || r.Host.Facts.DataDir == "" || len(r.Files[plan.MemberFile]) == 0 ||
 		r.Host.Cluster.Check() != nil {
 		t.Errorf("%+v: %v", r, err)
 	}
@@ -155,15 +155,15 @@ func TestRootFollowsNoLinkOfAnotherUser(t *testing.T) {
 	if os.Geteuid() != 0 {
 		t.Skip("needs root")
 	}
-	const other, key = 12345, render.TLSDir + "/server.key"
+	const other, key = 12345, plan.TLSDir + "/server.key"
 	for _, c := range []struct {
 		link, target  string
 		hard, refused bool
 	}{
-		{render.TLSDir + "/.server.key.join.tmp", "/private/file", false, false},
-		{render.TLSDir + "/.server.key.join.tmp", "/private/file", true, false},
-		{render.ConfigDir + "/.tls.join.tmp", "/private", false, false},
-		{render.TLSDir, "/private", false, true},
+		{plan.TLSDir + "/.server.key.join.tmp", "/private/file", false, false},
+		{plan.TLSDir + "/.server.key.join.tmp", "/private/file", true, false},
+		{plan.ConfigDir + "/.tls.join.tmp", "/private", false, false},
+		{plan.TLSDir, "/private", false, true},
 		{key, "/private/file", false, true},
 		{key, "/private/file", true, true},
 	} {

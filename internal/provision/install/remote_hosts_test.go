@@ -3,7 +3,7 @@ package install
 import (
 	"testing"
 
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestAStandbyClusterFollowsThePlannedHostsUnlessAnOperatorHasChosen(t *testing.T) {
@@ -12,7 +12,7 @@ func TestAStandbyClusterFollowsThePlannedHostsUnlessAnOperatorHasChosen(t *testi
 		`{"ttl":20,"standby_cluster":{"host":"a","port":5432}}`:                            "",
 		`{"ttl":20}`: "",
 	} {
-		tree, err := spec.TreeOf([]byte(current))
+		tree, err := plan.TreeOf([]byte(current))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,7 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // readDynamic fetches the dynamic configuration from the latest backup. A restore goes on after an error, because the file
@@ -36,7 +36,7 @@ var unchangedDynamic = regexp.MustCompile(`(?m)^pg_data/patroni\.dynamic\.json=\
 
 // packedDynamic prefers the backup's annotation to its file. Only the manifest tells an unchanged file from one in a bundle.
 func packedDynamic(b backrest.Backup, fetch func(file string) (string, error)) (string, error) {
-	if text := b.Annotation[render.DynamicAnnotation]; text != "" {
+	if text := b.Annotation[plan.DynamicAnnotation]; text != "" {
 		decoded, err := base64.StdEncoding.DecodeString(text)
 		return string(decoded), err
 	}
@@ -79,9 +79,9 @@ func unpackDynamic(packed string) (string, error) {
 
 // chooseRestore sets the facts of a member without data. Only this run's options count, so no loss stays accepted.
 func (j *join) chooseRestore() {
-	j.facts.Restore, j.facts.Restoring = j.Restore || j.clones() || j.facts.Restore && j.peers.created, render.Restoring{}
+	j.facts.Restore, j.facts.Restoring = j.Restore || j.clones() || j.facts.Restore && j.peers.created, plan.Restoring{}
 	if j.facts.Restore && !j.peers.created && j.Cluster.Restorer().Name == j.For {
-		j.facts.Restoring = render.Restoring{Creates: true, Dynamic: j.repository.dynamic, DiscardWrites: j.DiscardWrites, Timeline: j.Timeline}
+		j.facts.Restoring = plan.Restoring{Creates: true, Dynamic: j.repository.dynamic, DiscardWrites: j.DiscardWrites, Timeline: j.Timeline}
 		j.facts.Clones, j.facts.Limits = j.clones(), limitsIn(j.original.dynamic)
 	}
 }
@@ -95,7 +95,7 @@ func (j *join) open(ctx context.Context) error {
 			return err
 		}
 	}
-	j.before, j.facts.Restoring = j.record.Host, render.Restoring{}
+	j.before, j.facts.Restoring = j.record.Host, plan.Restoring{}
 	err := j.plan()
 	if err == nil {
 		err = j.install(ctx)
@@ -108,7 +108,7 @@ func (j *join) open(ctx context.Context) error {
 
 // startRestore may return only when the restore has ended. So it records the file first, and a repeat finds the restore running.
 func (j *join) startRestore(ctx context.Context) error {
-	text, err := nolink.Read(render.MemberFile)
+	text, err := nolink.Read(plan.MemberFile)
 	if err == nil && checksum(text) != j.record.Host.Applied {
 		j.record.Host.Applied = checksum(text)
 		if err = systemctl(ctx, "stop", j.unit()); err == nil {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 func TestTheDynamicConfigurationIsThatOfTheLatestBackup(t *testing.T) {
@@ -33,7 +33,7 @@ func TestTheDynamicConfigurationIsThatOfTheLatestBackup(t *testing.T) {
 			files["latest/backup.manifest"] = "[target:file]\npg_data/patroni.dynamic.json={" + c.entry + `,"size":9}` + "\n" + other
 		}
 		b := backrest.Backup{Label: "latest", Type: c.kind,
-			Annotation: map[string]string{render.DynamicAnnotation: base64.StdEncoding.EncodeToString([]byte(c.annotation))}}
+			Annotation: map[string]string{plan.DynamicAnnotation: base64.StdEncoding.EncodeToString([]byte(c.annotation))}}
 		got, err := packedDynamic(b, func(file string) (string, error) {
 			if files[file] == "" {
 				return "", fs.ErrNotExist

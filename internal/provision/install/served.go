@@ -15,8 +15,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // reloadWait is how long the agent and PostgreSQL may take to read their files again.
@@ -28,12 +27,12 @@ const rulesWait = 10 * time.Second
 // awaitCertificate waits until the REST API and PostgreSQL serve the bundle's certificate, because a reload reports
 // no failure. Files that were edited may name another one.
 func (j *join) awaitCertificate(ctx context.Context, c *config.Config) error {
-	const file = render.TLSDir + "/" + spec.CertFile
+	const file = plan.TLSDir + "/" + plan.CertFile
 	if j.verdictOn(file) >= edited || c.REST.CertFile != file || c.Postgres.Parameters["ssl_cert_file"] != file {
 		j.app.Errorf("Warning: this member's certificates were set up by hand, so the bundle's certificate may not be in use.\n")
 		return nil
 	}
-	chain, err := spec.Certificates(j.Files[spec.CertFile])
+	chain, err := plan.Certificates(j.Files[plan.CertFile])
 	if err != nil {
 		return err
 	}
@@ -64,12 +63,12 @@ func (j *join) checkRules(ctx context.Context, c *config.Config) error {
  WHERE error IS NOT NULL AND type IS NULL), ', ') || ';' || pg_catalog.pg_read_file(pg_catalog.current_setting('hba_file'))`
 	rules := j.Settings().PostgreSQL.HBA
 	if j.before != nil && j.before.Facts.Creates { // the applications' rules are new
-		rules = append(rules, spec.Value{Text: "samehost"})
+		rules = append(rules, plan.Value{Text: "samehost"})
 	}
 	for begun := time.Now(); len(rules) > 0; {
 		said, err := askPostgres(ctx, c, events.Upstream{Host: j.Host().Address, Port: c.Postgres.Port}, sql)
 		invalid, file, _ := strings.Cut(said, ";")
-		lacks := func(rule spec.Value) bool { return !strings.Contains(file, strings.TrimSpace(rule.Text)) }
+		lacks := func(rule plan.Value) bool { return !strings.Contains(file, strings.TrimSpace(rule.Text)) }
 		switch {
 		case err == nil && invalid == "" && !slices.ContainsFunc(rules, lacks):
 			return nil
@@ -94,8 +93,8 @@ func (j *join) serves(ctx context.Context, what string, port int, postgres bool)
 	if err != nil {
 		return fmt.Errorf("ask %s for its certificate: %w", what, err)
 	}
-	if own, _ := spec.Certificates(j.Files[spec.CertFile]); !own[0].Equal(served.PeerCertificates[0]) { // the caller has parsed it
-		return fmt.Errorf("%s does not serve %s/%s, but a certificate that ends on %s", what, render.TLSDir, spec.CertFile,
+	if own, _ := plan.Certificates(j.Files[plan.CertFile]); !own[0].Equal(served.PeerCertificates[0]) { // the caller has parsed it
+		return fmt.Errorf("%s does not serve %s/%s, but a certificate that ends on %s", what, plan.TLSDir, plan.CertFile,
 			served.PeerCertificates[0].NotAfter.Format(time.DateOnly))
 	}
 	return nil

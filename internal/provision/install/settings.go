@@ -14,8 +14,7 @@ import (
 
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -33,7 +32,7 @@ func (j *join) trySettings(ctx context.Context) error {
 			refusal = j.checkPaths(ctx, v)
 		}
 		if refusal != nil {
-			said := strings.ReplaceAll(refusal.Error(), v.Text, spec.Hide(v.Key(), v.Text))
+			said := strings.ReplaceAll(refusal.Error(), v.Text, plan.Hide(v.Key(), v.Text))
 			errs = append(errs, v.Refused("is refused on this host: "+said))
 		}
 	}
@@ -41,7 +40,7 @@ func (j *join) trySettings(ctx context.Context) error {
 }
 
 // values are the host's settings, with their lines in cluster.yml.
-func (j *join) values() []spec.Value {
+func (j *join) values() []plan.Value {
 	all := j.Settings().All()
 	for i := range min(len(all), len(j.Lines)) {
 		all[i].Line = j.Lines[i]
@@ -65,8 +64,8 @@ var (
 // tryRules refuses a new rule with which PostgreSQL would not start. It leaves out the reason, which may quote a secret.
 func (j *join) tryRules(ctx context.Context, dir string) error {
 	installed, _ := nolink.Read(filepath.Join(j.facts.DataDir, "pg_hba.conf")) // a new member has none
-	rules := slices.DeleteFunc(j.values(), func(v spec.Value) bool {
-		return v.Section != spec.HBA || slices.Contains(strings.Split(string(installed), "\n"), strings.TrimSpace(v.Text))
+	rules := slices.DeleteFunc(j.values(), func(v plan.Value) bool {
+		return v.Section != plan.HBA || slices.Contains(strings.Split(string(installed), "\n"), strings.TrimSpace(v.Text))
 	})
 	if len(rules) == 0 {
 		return nil
@@ -100,33 +99,33 @@ func (j *join) writeTrial(dir, name string, text []byte) (string, error) {
 	if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)); err != nil {
 		return "", err
 	}
-	return t.path(name), t.write(render.File{Path: name, Text: text, Access: render.PostgresGroup})
+	return t.path(name), t.write(plan.File{Path: name, Text: text, Access: plan.PostgresGroup})
 }
 
-func (j *join) trySetting(ctx context.Context, v spec.Value) (err error) {
+func (j *join) trySetting(ctx context.Context, v plan.Value) (err error) {
 	switch {
-	case v.Section == spec.Watchdog:
+	case v.Section == plan.Watchdog:
 		return j.tryWatchdog(ctx, v)
-	case v.Section == spec.Parameters && j.exceedsMemory(v):
+	case v.Section == plan.Parameters && j.exceedsMemory(v):
 		return fmt.Errorf("it has only %d MB of memory, so PostgreSQL would not start again", j.facts.MemoryMB)
-	case v.Section == spec.Parameters:
+	case v.Section == plan.Parameters:
 		_, err = run(ctx, j.host.postgres, filepath.Join(j.facts.BinDir, "postgres"), "-C", "port", "-D", "/",
 			"-c", "config_file=/dev/null", "-c", v.Name+"="+v.Text)
-	case v.Section == spec.PgBackRest:
+	case v.Section == plan.PgBackRest:
 		return j.tryOption(ctx, v)
-	case v.Section == spec.Timer && v.Name == "OnCalendar":
+	case v.Section == plan.Timer && v.Name == "OnCalendar":
 		var said string
 		if said, err = run(ctx, nil, "systemd-analyze", "calendar", "--", v.Text); strings.Contains(said, "Next elapse: never") {
 			return errors.New("that time never comes, so it would start no backup")
 		}
-	case v.Section == spec.Timer:
+	case v.Section == plan.Timer:
 		_, err = run(ctx, nil, "systemd-analyze", "timespan", "--", v.Text)
 	}
 	return err
 }
 
 // exceedsMemory is for shared_buffers, which PostgreSQL allocates at its start. A bare number counts pages of 8 kB.
-func (j *join) exceedsMemory(v spec.Value) bool {
+func (j *join) exceedsMemory(v plan.Value) bool {
 	size, _ := pgconf.ParseBytes(v.Text) // PostgreSQL is asked about anything else
 	if _, unit, _ := pgconf.CutSize(v.Text); unit == 0 {
 		size = min(size, 1<<40) * 8192
@@ -135,7 +134,7 @@ func (j *join) exceedsMemory(v spec.Value) bool {
 }
 
 // tryWatchdog doesn't open the device, because that would start it. In the mode automatic, a host may lack the usual device.
-func (j *join) tryWatchdog(ctx context.Context, v spec.Value) error {
+func (j *join) tryWatchdog(ctx context.Context, v plan.Value) error {
 	const usual = "/dev/watchdog"
 	all := j.Settings().Watchdog
 	device, mode := cmp.Or(all.Get("device"), usual), strings.ToLower(all.Get("mode"))
@@ -154,8 +153,8 @@ func (j *join) tryWatchdog(ctx context.Context, v spec.Value) error {
 }
 
 // tryOption shows pgBackRest all options, because one may depend on another.
-func (j *join) tryOption(ctx context.Context, v spec.Value) error {
-	text := string(rendered(j.Bundle, j.facts, render.PgBackRestFile(j.Cluster.Name)))
+func (j *join) tryOption(ctx context.Context, v plan.Value) error {
+	text := string(rendered(j.Bundle, j.facts, plan.PgBackRestFile(j.Cluster.Name)))
 	return checkOption(v.Name, text, func(text string, words ...string) (string, error) {
 		file, err := j.writeTrial(trialDir, "/options/trial.conf", []byte(text))
 		if err != nil {

@@ -8,16 +8,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 // joining returns the run of a member with data, and with some lines of cluster.yml.
-func joining(t *testing.T, facts render.Facts, settings string) *join {
+func joining(t *testing.T, facts plan.Facts, settings string) *join {
 	t.Helper()
 	b, err := readBundle("../testdata/a7e6c35/pg1.tar")
-	if err = errors.Join(err, spec.Decode([]byte(settings), &b.Cluster.Settings)); err != nil {
+	if err = errors.Join(err, plan.Decode([]byte(settings), &b.Cluster.Settings)); err != nil {
 		t.Fatal(err)
 	}
 	return &join{Bundle: b, facts: facts, before: &joined{Facts: facts}}
@@ -62,8 +61,8 @@ func TestAnOptionOfPgBackRestMustHaveAnEffect(t *testing.T) {
 		"repo2-cipher-pass: x, repo2-path: /x": "no effect",
 		"repo2-retention-full: 3":              "no such repository",
 	} {
-		j, dir := joining(t, render.Facts{DataDir: "/data", SocketDir: "/tmp"}, "pgbackrest: {"+options+"}"), t.TempDir()
-		file := string(rendered(j.Bundle, j.facts, render.PgBackRestFile("shop")))
+		j, dir := joining(t, plan.Facts{DataDir: "/data", SocketDir: "/tmp"}, "pgbackrest: {"+options+"}"), t.TempDir()
+		file := string(rendered(j.Bundle, j.facts, plan.PgBackRestFile("shop")))
 		expectRefusal(t, options, checkOption(j.Cluster.PgBackRest[0].Name, file, func(text string, words ...string) (string, error) {
 			if err := os.WriteFile(filepath.Join(dir, "shop.conf"), []byte(text), 0o600); err != nil {
 				return "", err
@@ -89,7 +88,7 @@ func TestTheFilesThatASettingNeedsMustBeUsable(t *testing.T) {
 		if !strings.Contains(setting, "{") && !strings.Contains(setting, "[") {
 			setting = "postgresql.parameters: {" + setting + "}"
 		}
-		j := joining(t, render.Facts{DataDir: h.path(dataDir), BinDir: h.path("pg/bin")}, strings.ReplaceAll(setting, "ROOT", h.root))
+		j := joining(t, plan.Facts{DataDir: h.path(dataDir), BinDir: h.path("pg/bin")}, strings.ReplaceAll(setting, "ROOT", h.root))
 		if os.Geteuid() == 0 { // root can read everything
 			j.host.postgres = &account{Uid: 12345, Gid: 12345}
 		}
@@ -152,7 +151,7 @@ func TestAWatchdogOrScheduleWithoutEffectIsRefused(t *testing.T) {
 		"backup_timer: {OnCalendar: 2020-01-01 04:00}":  "never comes",
 		"tags: {noFailover: true}":                      "did you mean `nofailover`",
 	} {
-		expectRefusal(t, settings, joining(t, render.Facts{}, settings).trySettings(t.Context()), cause)
+		expectRefusal(t, settings, joining(t, plan.Facts{}, settings).trySettings(t.Context()), cause)
 	}
 }
 
@@ -161,7 +160,7 @@ func TestSharedBuffersMustFitIntoTheMemory(t *testing.T) {
 		"shared_buffers: 200GB": true, "Shared_Buffers: 16 GB": true, "shared_buffers: 3000000": true, "shared_buffers: 12GB": false,
 		"shared_buffers: 16384": false, "effective_cache_size: 200GB": false,
 	} {
-		j := joining(t, render.Facts{MemoryMB: 16000}, "postgresql: {parameters: {"+setting+"}}")
+		j := joining(t, plan.Facts{MemoryMB: 16000}, "postgresql: {parameters: {"+setting+"}}")
 		if j.exceedsMemory(j.Settings().All()[0]) != want {
 			t.Errorf("%s: want %v", setting, want)
 		}
@@ -169,7 +168,7 @@ func TestSharedBuffersMustFitIntoTheMemory(t *testing.T) {
 }
 
 func TestARuleThatPostgreSQLRefusesIsNotInstalled(t *testing.T) {
-	j := joining(t, render.Facts{BinDir: pgtest.BinDir(t), DataDir: t.TempDir()}, `postgresql:
+	j := joining(t, plan.Facts{BinDir: pgtest.BinDir(t), DataDir: t.TempDir()}, `postgresql:
   pg_hba:
     - hostssl a @admins all cert clientcert=verify-full
     - hostssl a b all ldap ldapserver=x ldapbindpasswd=hush

@@ -13,8 +13,6 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
 	"github.com/pgregent/regent/internal/provision/plan"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -32,33 +30,33 @@ func (j *join) decideSharing(ctx context.Context) {
 	case j.driven || f.Shares:
 		f.Shares = f.Shares || j.Shared
 	case j.hasData():
-		f.Shares = ChangeDynamic(ctx, j.app, func(spec.Tree) (spec.Tree, error) { return nil, nil }) == nil
+		f.Shares = ChangeDynamic(ctx, j.app, func(plan.Tree) (plan.Tree, error) { return nil, nil }) == nil
 	default:
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
 		via := &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}
-		dynamic, _ := spec.TreeOf(fetch(ctx, via, "https://"+j.peers.answering[0].At(j.Cluster.Ports.REST)+"/config"))
+		dynamic, _ := plan.TreeOf(fetch(ctx, via, "https://"+j.peers.answering[0].At(j.Cluster.Ports.REST)+"/config"))
 		_, f.Shares = plan.AppliedIn(dynamic, j.Cluster)
 	}
 	if f.Shares && f.First == "" { // stale rules must not come back with it, if the DCS loses its data
-		first := j.withStandby(render.Dynamic(j.Cluster, []string{render.Preload, render.Untracked}, nil))
-		delete(first, spec.HBA)
+		first := j.withStandby(plan.Dynamic(j.Cluster, []string{plan.Preload, plan.Untracked}, nil))
+		delete(first, plan.HBA)
 		f.First = string(first.JSON())
 	}
 	f.KeepsRules = f.Shares && j.hasEditedRules()
 }
 
 // firstDynamic is that of a cluster which this member creates.
-func (j *join) firstDynamic() spec.Tree {
+func (j *join) firstDynamic() plan.Tree {
 	var r plan.Applied
 	if !j.facts.Statements {
-		r.Without = []string{render.Preload, render.Untracked}
+		r.Without = []string{plan.Preload, plan.Untracked}
 	}
-	r.Describe(j.Cluster, render.Dynamic(j.Cluster, r.Without, nil), j.Made)
+	r.Describe(j.Cluster, plan.Dynamic(j.Cluster, r.Without, nil), j.Made)
 	return j.withStandby(r.Beside(r.Settings, j.Cluster.ID))
 }
 
-func (j *join) withStandby(t spec.Tree) spec.Tree {
+func (j *join) withStandby(t plan.Tree) plan.Tree {
 	if first := j.Cluster.StandbyOf; first != nil {
 		t.Set("standby_cluster", map[string]any{"host": strings.Join(first.Addresses, ","), "port": first.Ports.Postgres})
 	}
@@ -68,32 +66,32 @@ func (j *join) withStandby(t spec.Tree) spec.Tree {
 // hasEditedRules reports whether the member's file has other rules than the former plan or this one gives it.
 func (j *join) hasEditedRules() bool {
 	rulesIn := func(text []byte) []string {
-		d, _ := spec.ParseDocument(render.MemberFile, text) // a file that can't be merged stays as it is
-		return d.Values[spec.HBA]
+		d, _ := plan.ParseDocument(plan.MemberFile, text) // a file that can't be merged stays as it is
+		return d.Values[plan.HBA]
 	}
-	text, _ := nolink.Read(j.host.path(render.MemberFile)) // a new host has none
+	text, _ := nolink.Read(j.host.path(plan.MemberFile)) // a new host has none
 	own := rulesIn(text)
 	if j.before == nil || len(own) == 0 || j.verdictOnMemberFile() < edited {
 		return false
 	}
 	former := j.Bundle
 	former.Cluster = j.before.Cluster
-	return !slices.Equal(own, rulesIn(rendered(former, j.before.Facts, render.MemberFile))) &&
-		!slices.Equal(own, rulesIn(rendered(j.Bundle, render.Facts{}, render.MemberFile)))
+	return !slices.Equal(own, rulesIn(rendered(former, j.before.Facts, plan.MemberFile))) &&
+		!slices.Equal(own, rulesIn(rendered(j.Bundle, plan.Facts{}, plan.MemberFile)))
 }
 
 // isShared reports whether the plan has a key, and the member gets that from the dynamic configuration.
-func (j *join) isShared(d spec.Difference) bool {
-	return j.facts.Shares && len(d.New) == 0 && (d.Key == spec.HBA || strings.HasPrefix(d.Key, spec.Parameters) && j.Settings().Sets(d.Key))
+func (j *join) isShared(d plan.Difference) bool {
+	return j.facts.Shares && len(d.New) == 0 && (d.Key == plan.HBA || strings.HasPrefix(d.Key, plan.Parameters) && j.Settings().Sets(d.Key))
 }
 
 // shown returns the changes of a file that a user cares about, with a line for the settings that only change their place.
-func (j *join) shown(s step) (all []spec.Difference, lines []string) {
-	all = slices.DeleteFunc(s.differences(), func(d spec.Difference) bool {
-		planned := j.Settings().PostgreSQL.Parameters.Get(strings.TrimPrefix(d.Key, spec.Parameters+"."))
-		return strings.HasPrefix(d.Key, "bootstrap.dcs.") || j.isShared(d) && (d.Key == spec.HBA || slices.Equal(d.Old, []string{planned}))
+func (j *join) shown(s step) (all []plan.Difference, lines []string) {
+	all = slices.DeleteFunc(s.differences(), func(d plan.Difference) bool {
+		planned := j.Settings().PostgreSQL.Parameters.Get(strings.TrimPrefix(d.Key, plan.Parameters+"."))
+		return strings.HasPrefix(d.Key, "bootstrap.dcs.") || j.isShared(d) && (d.Key == plan.HBA || slices.Equal(d.Old, []string{planned}))
 	})
-	if s.Path == render.MemberFile && s.written() != nil && j.facts.Shares && j.before != nil && !j.before.Facts.Shares {
+	if s.Path == plan.MemberFile && s.written() != nil && j.facts.Shares && j.before != nil && !j.before.Facts.Shares {
 		lines = []string{"what all members share moves into the dynamic configuration"}
 	}
 	for _, d := range all {
@@ -111,16 +109,17 @@ func (j *join) share(ctx context.Context) error {
 // gone when a new host leads it.
 func (j *join) followRemote(ctx context.Context) error {
 	now := j.Cluster.StandbyOf
-	if j.before == nil || now == nil || j.before.Cluster.StandbyOf == nil || slices.Equal(j.before.Cluster.StandbyOf.Addresses, now.Addresses) {
+	if j.before == nil || now == nil || j.before.Cluster.StandbyOf == nil ||
+		slices.Equal(j.before.Cluster.StandbyOf.Addresses, now.Addresses) {
 		return nil
 	}
-	return ChangeDynamic(ctx, j.app, func(current spec.Tree) (spec.Tree, error) {
+	return ChangeDynamic(ctx, j.app, func(current plan.Tree) (plan.Tree, error) {
 		return withRemoteHosts(current, j.before.Cluster.StandbyOf.Addresses, now.Addresses), nil
 	})
 }
 
 // withRemoteHosts returns nil if the cluster has been promoted, or an operator has named other hosts than the former ones.
-func withRemoteHosts(t spec.Tree, former, hosts []string) spec.Tree {
+func withRemoteHosts(t plan.Tree, former, hosts []string) plan.Tree {
 	var section map[string]any
 	if json.Unmarshal([]byte(t["standby_cluster"]), &section) != nil || section["host"] != strings.Join(former, ",") {
 		return nil
@@ -136,7 +135,7 @@ func (j *join) shareByHand(ctx context.Context) error {
 		return nil
 	}
 	var lines []string
-	err := ChangeDynamic(ctx, j.app, func(current spec.Tree) (spec.Tree, error) {
+	err := ChangeDynamic(ctx, j.app, func(current plan.Tree) (plan.Tree, error) {
 		next, _ := current.Split()
 		r, found := plan.AppliedIn(current, j.Cluster)
 		if j.Made.Before(r.Made) {
@@ -144,23 +143,23 @@ func (j *join) shareByHand(ctx context.Context) error {
 		}
 		if !found && j.before != nil { // its file has had the parameters and the rules
 			was := j.before.Cluster
-			was.Settings = spec.Settings{}
-			r.Settings = render.Dynamic(was, r.Without, nil)
-			delete(r.Settings, spec.HBA)
+			was.Settings = plan.Settings{}
+			r.Settings = plan.Dynamic(was, r.Without, nil)
+			delete(r.Settings, plan.HBA)
 		}
 		var keep []string
-		if !j.Cluster.Sets(render.Preload) {
-			keep = pgconf.LibraryList(current.Text(render.Preload))
+		if !j.Cluster.Sets(plan.Preload) {
+			keep = pgconf.LibraryList(current.Text(plan.Preload))
 		}
-		planned := render.Dynamic(j.Cluster, r.Without, nil)
+		planned := plan.Dynamic(j.Cluster, r.Without, nil)
 		for _, key := range planned.Keys(r.Settings) {
 			if !planned.Same(r.Settings, key) {
-				next[key] = render.Dynamic(j.Cluster, r.Without, keep)[key]
+				next[key] = plan.Dynamic(j.Cluster, r.Without, keep)[key]
 			}
 		}
 		maps.DeleteFunc(next, func(_, value string) bool { return value == "" })
 		was, _ := current.Split()
-		if lines, _ = render.Differences(was, next); found && len(lines) == 0 && !j.Made.After(r.Made) {
+		if lines, _ = plan.DynamicDifferences(was, next); found && len(lines) == 0 && !j.Made.After(r.Made) {
 			return nil, nil
 		}
 		described := j.Cluster
@@ -183,11 +182,11 @@ func (j *join) shareByHand(ctx context.Context) error {
 
 // ChangeDynamic replaces the dynamic configuration, unless the change returns nil. The cluster's state in it stays.
 // It never overwrites a change that somebody makes meanwhile.
-func ChangeDynamic(ctx context.Context, a *session.App, change func(current spec.Tree) (spec.Tree, error)) error {
+func ChangeDynamic(ctx context.Context, a *session.App, change func(current plan.Tree) (plan.Tree, error)) error {
 	env := a.Env
 	env.Environ, env.Home = nil, "" // root's own settings may name another cluster
 	own := session.New(env)
-	own.Target.File = render.MemberFile
+	own.Target.File = plan.MemberFile
 	s, err := own.Open(ctx, "")
 	if err != nil {
 		return err
@@ -197,7 +196,7 @@ func ChangeDynamic(ctx context.Context, a *session.App, change func(current spec
 	if err != nil {
 		return err
 	}
-	current, err := spec.TreeOf(c.Config.Raw)
+	current, err := plan.TreeOf(c.Config.Raw)
 	if err != nil {
 		return err
 	}
@@ -206,7 +205,7 @@ func ChangeDynamic(ctx context.Context, a *session.App, change func(current spec
 		return err
 	}
 	_, next := current.Split()
-	delete(next, spec.RecordKey)
+	delete(next, plan.RecordKey)
 	maps.Copy(next, changed)
 	raw := next.JSON()
 	err = errors.Join(config.Errors(config.Introduced(c.Config.Raw, raw)), config.ChangeKeptByAll(c.Config.Raw, raw, c.Members))

@@ -11,7 +11,7 @@ import (
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // start starts or reloads the unit, and waits for the result.
@@ -77,7 +77,7 @@ func (j *join) start(ctx context.Context) error {
 	case addsBackups:
 		j.app.Errorf("Warning: WAL is archived only after a restart. When all members have joined, run `regent restart %s --rolling`, "+
 			"and then `regent backup` on the primary's host.\n", j.Cluster.Name)
-	case withBackups && !j.isMoving() && max(j.verdictOn(render.MemberFile), j.verdictOn(render.PgBackRestFile(j.Cluster.Name))) < edited:
+	case withBackups && !j.isMoving() && max(j.verdictOn(plan.MemberFile), j.verdictOn(plan.PgBackRestFile(j.Cluster.Name))) < edited:
 		// An older cluster may be large, or may not archive yet. A standby cluster makes no backups.
 		cloned := j.Cluster.CloneOf != nil && j.Cluster.Restorer().Name == j.For
 		return w.seeBackups(ctx, cloned || !hadData && !j.peers.created && j.Cluster.StandbyOf == nil)

@@ -9,16 +9,16 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/pgregent/regent/internal/provision/render"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // trialDir has the files while they are checked. It is in memory, and only root can create it.
 const trialDir = "/run/regent-join"
 
 // stage writes the files for a trial.
-func (j *join) stage(facts render.Facts) (tree, error) {
+func (j *join) stage(facts plan.Facts) (tree, error) {
 	t := tree{root: trialDir, postgres: j.host.postgres}
-	files, err := render.Files(j.Bundle, facts, trialDir)
+	files, err := plan.Render(j.Bundle, facts, trialDir)
 	if err == nil {
 		err = errors.Join(os.RemoveAll(trialDir), os.Mkdir(trialDir, 0o700), os.Chmod(trialDir, 0o755))
 	}
@@ -31,7 +31,7 @@ func (j *join) stage(facts render.Facts) (tree, error) {
 }
 
 // include is the option with which pgBackRest reads this tree's files.
-func (t tree) include() string { return "--config-include-path=" + t.path(render.PgBackRestDir) }
+func (t tree) include() string { return "--config-include-path=" + t.path(plan.PgBackRestDir) }
 
 // running reports whether the host's unit is known to run.
 func (j *join) running(ctx context.Context) bool {
@@ -42,7 +42,7 @@ func (j *join) running(ctx context.Context) bool {
 // tryAgent runs `regent agent --check` as the agent's user. A running server is left to the agent's reload, because the
 // check logs in, and so would refuse the renewal of an expired certificate.
 func (j *join) tryAgent(ctx context.Context) error {
-	if j.running(ctx) || exists(filepath.Join(j.facts.DataDir, "postmaster.pid")) || j.verdictOn(render.MemberFile) >= edited {
+	if j.running(ctx) || exists(filepath.Join(j.facts.DataDir, "postmaster.pid")) || j.verdictOn(plan.MemberFile) >= edited {
 		return nil
 	}
 	if (!j.facts.Restore || j.facts.Clones) && !exists(filepath.Join(j.facts.BinDir, "psql")) {
@@ -52,7 +52,7 @@ func (j *join) tryAgent(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := run(ctx, j.host.postgres, "regent", "agent", "--check", t.path(render.MemberFile)); err != nil {
+	if _, err := run(ctx, j.host.postgres, "regent", "agent", "--check", t.path(plan.MemberFile)); err != nil {
 		said := strings.TrimPrefix(strings.ReplaceAll(err.Error(), trialDir, ""), "Error: ")
 		return fmt.Errorf("the agent would not start on this host:\n%s\nOptions of `regent init` change the ports, "+
 			"and --data-dir and --bin-dir the directories", said)

@@ -14,8 +14,7 @@ import (
 	"github.com/pgregent/regent/dcs/embedded"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // A host doesn't count the rounds of a rotation. It asks the others what they use and accept, and refuses a bundle with
@@ -23,11 +22,11 @@ import (
 
 // keepCertificate completes a bundle of the first round with the member's own certificate.
 func (j *join) keepCertificate() error {
-	if j.keeps = j.IsMember() && j.Files[spec.CertFile] == nil; !j.keeps {
+	if j.keeps = j.IsMember() && j.Files[plan.CertFile] == nil; !j.keeps {
 		return nil
 	}
-	for _, name := range []string{spec.CertFile, spec.KeyFile} {
-		text, err := nolink.Read(j.host.path(render.TLSDir + "/" + name))
+	for _, name := range []string{plan.CertFile, plan.KeyFile} {
+		text, err := nolink.Read(j.host.path(plan.TLSDir + "/" + name))
 		if err != nil {
 			return fmt.Errorf("%s has no certificate, because the authority is being replaced, and this host has none to keep (%w).\n"+
 				"Join on the other hosts, run `regent init %s --rotate 2`, and join here last", j.source, err, j.Cluster.Name)
@@ -38,15 +37,15 @@ func (j *join) keepCertificate() error {
 }
 
 // isKept reports whether the file is the host's and not the bundle's, so that join must not record it as its own.
-func (j *join) isKept(f render.File) bool {
-	return j.keeps && (f.Path == render.TLSDir+"/"+spec.CertFile || f.Path == render.TLSDir+"/"+spec.KeyFile)
+func (j *join) isKept(f plan.File) bool {
+	return j.keeps && (f.Path == plan.TLSDir+"/"+plan.CertFile || f.Path == plan.TLSDir+"/"+plan.KeyFile)
 }
 
 // checkTrust refuses a change of the authorities or of the store's passwords for which another host is not ready.
 func (j *join) checkTrust(ctx context.Context) error {
 	lost := j.lostToAuthority(ctx)
 	if j.changes(`^(raft\.password|regent\.raft\.accept_password)$`) {
-		lost = append(lost, spec.Without(j.voters.now, j.voters.next)...)
+		lost = append(lost, plan.Without(j.voters.now, j.voters.next)...)
 		for _, h := range j.Cluster.Hosts {
 			if !j.driven && h.Name != j.For && j.voters.asked && !slices.Contains(slices.Concat(j.voters.now, j.voters.next), h.Name) {
 				j.app.Errorf("Warning: the store's server on %s does not answer, so its passwords were not checked. Join there too.\n", h.Name)
@@ -79,7 +78,7 @@ type voters struct {
 func (j *join) askVoters(ctx context.Context) (v voters) {
 	text, _ := nolink.Read(j.configFile()) // a new host has none
 	c, err := config.Parse(j.configFile(), text)
-	if j.For == spec.Clients || err != nil || c.Store != "raft" ||
+	if j.For == plan.Clients || err != nil || c.Store != "raft" ||
 		c.Raft.Password.Reveal() == j.Secrets.Raft && c.Raft.AcceptPassword.Reveal() == j.Secrets.RaftAccepted {
 		return v
 	}
@@ -128,9 +127,9 @@ func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 			text = s.Text
 		}
 		switch s.Path {
-		case render.ClientDir(j.Cluster.Name) + "/" + spec.CAFile, render.TLSDir + "/" + spec.CAFile: // a member has both, in this order
+		case plan.ClientDir(j.Cluster.Name) + "/" + plan.CAFile, plan.TLSDir + "/" + plan.CAFile: // a member has both, in this order
 			now.roots, next.roots = s.found, text
-		case render.TLSDir + "/" + spec.CertFile:
+		case plan.TLSDir + "/" + plan.CertFile:
 			now.cert, next.cert = s.found, text
 		}
 	}
@@ -149,7 +148,7 @@ func (j *join) lostToAuthority(ctx context.Context) (lost []string) {
 	return lost
 }
 
-func (c credentials) root() *x509.Certificate { return spec.RootOf(c.cert, c.roots) }
+func (c credentials) root() *x509.Certificate { return plan.RootOf(c.cert, c.roots) }
 
 // otherServers returns the addresses of PostgreSQL on the other members, and in the cluster that this one may follow.
 func (j *join) otherServers() map[string]string {
@@ -181,12 +180,12 @@ func askServer(ctx context.Context, address string) (p server, err error) {
 			return &tls.Certificate{}, nil
 		},
 	})
-	p.cert = spec.EncodePEM(state.PeerCertificates...)
+	p.cert = plan.EncodePEM(state.PeerCertificates...)
 	return p, err
 }
 
 func (p server) worksWith(c credentials) bool {
 	own := c.root()
 	accepts := own == nil || slices.ContainsFunc(p.accepted, func(subject []byte) bool { return bytes.Equal(subject, own.RawSubject) })
-	return accepts && spec.RootOf(p.cert, c.roots) != nil
+	return accepts && plan.RootOf(p.cert, c.roots) != nil
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/internal/client/session"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // A voter that is down may be ready for the new password or not, so it is neither passed over nor a reason to refuse.
@@ -22,7 +22,7 @@ func TestANewPasswordOfTheStoreIsCheckedWithEachVoter(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var said strings.Builder
 			j := &join{app: session.New(session.Env{Err: &said}), voters: voters{asked: true, now: c.now, next: c.next}}
-			j.For, j.Cluster.Hosts = "a", []spec.Host{{Name: "a"}, {Name: "b"}, {Name: "c"}}
+			j.For, j.Cluster.Hosts = "a", []plan.Host{{Name: "a"}, {Name: "b"}, {Name: "c"}}
 			j.steps = []step{{
 				Path: "/etc/regent/regent.yml", Text: []byte("raft: {password: new}\n"),
 				verdict: due, found: []byte("raft: {password: old}\n"),

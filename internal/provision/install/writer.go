@@ -7,11 +7,10 @@ import (
 	"slices"
 
 	"github.com/pgregent/regent/events"
-	"github.com/pgregent/regent/internal/client/survey"
+	"github.com/pgregent/regent/internal/client/restclient"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // Use says who writes to the plan's repository.
@@ -23,7 +22,7 @@ type Use struct {
 }
 
 // Check keeps two clusters from writing to one archive. Copies have one system identifier, so pgBackRest accepts both.
-func (u Use) Check(c spec.Cluster) error {
+func (u Use) Check(c plan.Cluster) error {
 	if !u.Occupied || u.Archives {
 		return nil
 	}
@@ -49,14 +48,14 @@ func (j *join) otherArchives(ctx context.Context) bool {
 		members = append(members, events.Member{Name: events.NodeName(h.Name), APIURL: "https://" + h.At(j.Cluster.Ports.REST) + "/patroni"})
 	}
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: j.trust(), DisableKeepAlives: true}}
-	return slices.ContainsFunc(survey.Ask(ctx, client, members), func(r health.Report) bool {
+	return slices.ContainsFunc(restclient.Survey(ctx, client, members), func(r health.Report) bool {
 		return r.Plan != nil && r.Plan.Parts[partBackups] == partsOf(j.Bundle, false)[partBackups]
 	})
 }
 
 // archivesThere reports whether a member with data writes to the plan's repository already, perhaps as the former one of a move.
 func (j *join) archivesThere() bool {
-	path := render.PgBackRestFile(j.Cluster.Name)
+	path := plan.PgBackRestFile(j.Cluster.Name)
 	former, _ := nolink.Read(j.host.path(formerFile(j.Cluster))) // there usually is none
 	return j.hasData() && (j.before.Cluster.Backups.To == j.Cluster.Backups.To || slices.ContainsFunc(j.steps, func(s step) bool {
 		if s.Path != path {

@@ -16,8 +16,7 @@ import (
 	"github.com/pgregent/regent/internal/client/rolling"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/health"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 )
 
 // raft is the embedded store.
@@ -55,7 +54,7 @@ func onCluster(ctx context.Context, a *session.App, r Request) (State, error) {
 	case Remove:
 		return State{}, repeat(ctx, s.App, removalWait, func() error { return remove(ctx, *s, events.NodeName(r.Name)) })
 	case RestartInPlace:
-		err := system(ctx, "regent", "--config-file", render.MemberFile, "restart", "--pending", "--force", s.Name, r.Name)
+		err := system(ctx, "regent", "--config-file", plan.MemberFile, "restart", "--pending", "--force", s.Name, r.Name)
 		return State{}, withFailures(ctx, s, err)
 	case ForgetPool:
 		return State{}, repeat(ctx, s.App, 20*time.Second, func() error { return forgetPool(ctx, s, r.Name) })
@@ -112,7 +111,7 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 		return State{}, err
 	}
 	state := State{Leader: string(c.Leader.Name), Standby: c.StandbyCluster(), Paused: c.Paused()}
-	if state.Dynamic, err = spec.TreeOf(c.Config.Raw); err != nil {
+	if state.Dynamic, err = plan.TreeOf(c.Config.Raw); err != nil {
 		return State{}, err
 	}
 	if leader, found := c.Find(c.Leader.Name); found {
@@ -213,7 +212,7 @@ func forgetPool(ctx context.Context, s *session.Session, hostname string) error 
 	}
 	for _, p := range health.Assess(s.Surveyed(ctx, c)).Poolers {
 		if strings.HasPrefix(p.Name, hostname+" ") && !health.IsRouter(p.Name) {
-			err = errors.Join(err, system(ctx, "regent", "--config-file", render.MemberFile, "remove", "--pooler", p.Name))
+			err = errors.Join(err, system(ctx, "regent", "--config-file", plan.MemberFile, "remove", "--pooler", p.Name))
 		}
 	}
 	return err

@@ -14,8 +14,6 @@ import (
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/internal/provision/remote"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // Verb names a request.
@@ -97,7 +95,7 @@ type Request struct {
 	Name, Text   string
 	Names, Roles []string
 	Wait         time.Duration
-	Was, Dynamic spec.Tree
+	Was, Dynamic plan.Tree
 }
 
 // Reply has the fields that the request's verb names.
@@ -119,7 +117,7 @@ type Identity struct {
 	Boot      string
 	Addresses []string
 	// Host is the member or witness that it has joined as, in the cluster with that ID.
-	Host      spec.Host
+	Host      plan.Host
 	ClusterID string
 	HasData   bool
 	Seen      plan.AppliedHost
@@ -138,7 +136,7 @@ type State struct {
 	Servers, Voters []string
 	// Answering are the members and servers that run.
 	Answering []string
-	Dynamic   spec.Tree
+	Dynamic   plan.Tree
 	// Pools are the PgBouncers whose sidecars are connected. A name begins with the hostname and a space.
 	Pools []string
 	// LoweredLimit is a parameter for which the leader must restart before its standbys, or empty.
@@ -157,15 +155,15 @@ func Serve(ctx context.Context, a *session.App) error {
 		env := a.Env
 		env.Out, env.Err, env.Environ, env.Home = out, errs, nil, "" // root's own settings may name another cluster
 		own := session.New(env)
-		own.Target.File = render.MemberFile
+		own.Target.File = plan.MemberFile
 		return handle(ctx, own, r)
 	})
 }
 
 func handle(ctx context.Context, a *session.App, r Request) (reply Reply, err error) {
-	var b spec.Bundle
+	var b plan.Bundle
 	if r.Bundle != nil {
-		if b, err = spec.ReadBundle(r.Bundle); err != nil {
+		if b, err = plan.ReadBundle(r.Bundle); err != nil {
 			return reply, fmt.Errorf("the bundle %w", err)
 		}
 	}

@@ -11,15 +11,14 @@ import (
 	"github.com/pgregent/regent/internal/base/pgpass"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/install"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // ask returns one value from this member's server.
 func ask(ctx context.Context, sql string) (string, error) {
-	c, err := config.Load(render.MemberFile, nil)
+	c, err := config.Load(plan.MemberFile, nil)
 	if err != nil {
 		return "", err
 	}
@@ -30,17 +29,17 @@ func ask(ctx context.Context, sql string) (string, error) {
 
 func clients(ctx context.Context, ofAgents bool) ([]string, error) {
 	said, err := ask(ctx, fmt.Sprintf("SELECT COALESCE(string_agg(DISTINCT host(client_addr), ' '), '') FROM pg_stat_activity "+
-		"WHERE (usename IN (%s, %s)) = %t", pgconf.QuoteLiteral(spec.Superuser), pgconf.QuoteLiteral(spec.Replication), ofAgents))
+		"WHERE (usename IN (%s, %s)) = %t", pgconf.QuoteLiteral(plan.Superuser), pgconf.QuoteLiteral(plan.Replication), ofAgents))
 	return strings.Fields(said), err
 }
 
-func passwordsOf(b spec.Bundle) map[string]string {
+func passwordsOf(b plan.Bundle) map[string]string {
 	s := b.Secrets
-	return map[string]string{spec.Superuser: s.Superuser, spec.Replication: s.Replication, b.Cluster.Creation.User: s.Application}
+	return map[string]string{plan.Superuser: s.Superuser, plan.Replication: s.Replication, b.Cluster.Creation.User: s.Application}
 }
 
 // comparePasswords leaves out a role that has been dropped.
-func comparePasswords(ctx context.Context, b spec.Bundle) (differ, unknown []string, err error) {
+func comparePasswords(ctx context.Context, b plan.Bundle) (differ, unknown []string, err error) {
 	passwords := passwordsOf(b)
 	for _, role := range slices.Sorted(maps.Keys(passwords)) {
 		stored, err := ask(ctx, "SELECT COALESCE((SELECT COALESCE(rolpassword, 'none') FROM pg_authid WHERE rolname = "+
@@ -59,7 +58,7 @@ func comparePasswords(ctx context.Context, b spec.Bundle) (differ, unknown []str
 }
 
 // setPasswords changes all in one transaction.
-func setPasswords(ctx context.Context, b spec.Bundle, roles []string) (err error) {
+func setPasswords(ctx context.Context, b plan.Bundle, roles []string) (err error) {
 	var sql strings.Builder
 	for _, role := range roles {
 		password := passwordsOf(b)[role]

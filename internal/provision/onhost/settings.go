@@ -19,8 +19,7 @@ import (
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/provision/install"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
+	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
@@ -31,7 +30,7 @@ type Server struct {
 	// Runs is set if it has refused the login or the query, or has not answered in time.
 	Runs bool
 	// Cached is the member's copy of the dynamic configuration.
-	Cached spec.Tree
+	Cached plan.Tree
 	// Overrides are the keys of the parameters in the member's file, and System has those of ALTER SYSTEM.
 	Overrides []string
 	System    map[string]string
@@ -75,15 +74,15 @@ var (
 )
 
 // inspect compares the server with the member's file and a dynamic configuration. shutOut are addresses.
-func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server, err error) {
-	local, err := config.Load(render.MemberFile, nil)
+func inspect(ctx context.Context, dynamic plan.Tree, shutOut []string) (s Server, err error) {
+	local, err := config.Load(plan.MemberFile, nil)
 	if err != nil {
 		return Server{Down: "its file cannot be read"}, nil // the checks say more
 	}
 	cached, _ := nolink.Read(filepath.Join(local.Postgres.DataDir, "patroni.dynamic.json")) // a new member has none
-	s.Cached, _ = spec.TreeOf(cached)
+	s.Cached, _ = plan.TreeOf(cached)
 	for name := range local.Postgres.Parameters {
-		s.Overrides = append(s.Overrides, spec.Parameters+"."+strings.ToLower(name))
+		s.Overrides = append(s.Overrides, plan.Parameters+"."+strings.ToLower(name))
 	}
 	said, err := ask(ctx, serverSQL)
 	if err != nil {
@@ -106,10 +105,10 @@ func inspect(ctx context.Context, dynamic spec.Tree, shutOut []string) (s Server
 	s.compareParameters(found, wanted, dynamic)
 	for _, number := range found.BadRules {
 		if lines := strings.Split(found.Rules, "\n"); number > 0 && number <= len(lines) {
-			s.Refusal = "PostgreSQL refuses this rule: " + spec.Hide(spec.HBA, lines[number-1])
+			s.Refusal = "PostgreSQL refuses this rule: " + plan.Hide(plan.HBA, lines[number-1])
 		}
 	}
-	byRole := slices.ContainsFunc(dynamic.Keys(), func(key string) bool { return strings.HasPrefix(key, spec.HBA+"_") })
+	byRole := slices.ContainsFunc(dynamic.Keys(), func(key string) bool { return strings.HasPrefix(key, plan.HBA+"_") })
 	rules := rulesOf(strings.Join(wanted.Postgres.PgHBA, "\n"))
 	if len(rules) > 0 && !byRole && !slices.Equal(rulesOf(found.Rules), rules) {
 		s.Differences = append(s.Differences, "pg_hba.conf has other rules than the plan")
@@ -140,7 +139,7 @@ func rulesOf(text string) (rules []string) {
 	return rules
 }
 
-func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, dynamic spec.Tree) {
+func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, dynamic plan.Tree) {
 	want, value, source := map[string]string{}, map[string]string{}, map[string]string{}
 	for name, text := range wanted.Postgres.Parameters {
 		want[strings.ToLower(name)] = text
@@ -158,7 +157,7 @@ func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, d
 		switch {
 		case config.WhoSets(e.Name) == config.SetByAgent || slices.Contains(pgconf.RecoveryGUCs(), e.Name):
 		case filepath.Base(e.File) == "postgresql.auto.conf":
-			s.System[spec.Parameters+"."+e.Name] = e.Value
+			s.System[plan.Parameters+"."+e.Name] = e.Value
 		default:
 			value[e.Name], source[e.Name] = e.Value, e.File
 		}
@@ -167,7 +166,7 @@ func (s *Server) compareParameters(found serverAnswer, wanted config.Settings, d
 		planned, isPlanned := want[name]
 		on, isBool := pgconf.ParseBool(value[name])
 		byRole := slices.ContainsFunc(dynamic.Keys(), func(key string) bool {
-			return strings.HasPrefix(key, spec.Parameters+"_") && strings.HasSuffix(key, "."+name)
+			return strings.HasPrefix(key, plan.Parameters+"_") && strings.HasSuffix(key, "."+name)
 		})
 		switch {
 		case byRole || ofAgent.MatchString(name) || config.WhoSets(name) != config.SetByMember:
@@ -187,7 +186,7 @@ const notLoaded = "PostgreSQL has not loaded its files"
 const agentWait, settleWait = 2 * time.Second, 20 * time.Second
 
 // settle returns when the server runs with the dynamic configuration.
-func settle(ctx context.Context, dynamic spec.Tree, shutOut []string) (Server, error) {
+func settle(ctx context.Context, dynamic plan.Tree, shutOut []string) (Server, error) {
 	for begun, reloaded := time.Now(), false; ; {
 		s, err := inspect(ctx, dynamic, shutOut)
 		switch {
@@ -230,7 +229,7 @@ func endSessions(ctx context.Context, a *session.App, addresses, roles []string)
 func resetSystem(ctx context.Context, keys []string) error {
 	var statements []string
 	for _, key := range keys {
-		statements = append(statements, "ALTER SYSTEM RESET "+pgconf.QuoteIdent(strings.TrimPrefix(key, spec.Parameters+".")))
+		statements = append(statements, "ALTER SYSTEM RESET "+pgconf.QuoteIdent(strings.TrimPrefix(key, plan.Parameters+".")))
 	}
 	return execute(ctx, append(statements, "SELECT pg_catalog.pg_reload_conf()")...)
 }
@@ -250,11 +249,11 @@ func execute(ctx context.Context, statements ...string) error {
 }
 
 // share writes the settings and the record, if the settings are still those that the user has been shown.
-func share(ctx context.Context, a *session.App, was, next spec.Tree) error {
-	return install.ChangeDynamic(ctx, a, func(current spec.Tree) (spec.Tree, error) {
+func share(ctx context.Context, a *session.App, was, next plan.Tree) error {
+	return install.ChangeDynamic(ctx, a, func(current plan.Tree) (plan.Tree, error) {
 		now, _ := current.Split()
 		before, _ := was.Split()
-		if !maps.Equal(now, before) || current[spec.RecordKey] != was[spec.RecordKey] {
+		if !maps.Equal(now, before) || current[plan.RecordKey] != was[plan.RecordKey] {
 			return nil, errors.New("somebody has changed the dynamic configuration while this command was running")
 		}
 		return next, nil

@@ -14,13 +14,10 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
-// The code below has a cluster's record of the plan that it got last. By that, a copy of the directory is known to be outdated, a
-// host to have left, and a setting to have been changed behind the plan's back.
+// A cluster keeps a record of the plan that it got last. The record shows that a copy of the directory is outdated, that a host
+// has left, and that a setting was changed behind the plan's back.
 //
 // The record is one value of the dynamic configuration. So one write changes it with the settings, every member keeps a copy, and
 // it is in every backup. It has no secret, but names hosts and logins, and so is sealed with the cluster's random ID.
@@ -38,7 +35,7 @@ type Applied struct {
 	Unasked []string
 	// Description is the public part of cluster.yml. Settings are what the plan has put into the dynamic configuration.
 	Description string
-	Settings    spec.Tree
+	Settings    Tree
 	// Without are defaults that the cluster was created without.
 	Without []string
 	// Parts has each key of cluster.yml and each secret, also those that are gone.
@@ -60,14 +57,14 @@ type AppliedHost struct {
 }
 
 // Cluster decodes the description. It is zero if there is none.
-func (r Applied) Cluster() (c spec.Cluster) {
-	spec.Peek([]byte(r.Description), &c)
+func (r Applied) Cluster() (c Cluster) {
+	Peek([]byte(r.Description), &c)
 	return c
 }
 
 // Describe notes a plan and its settings.
-func (r *Applied) Describe(c spec.Cluster, settings spec.Tree, made time.Time) {
-	r.Description, r.Settings = string(spec.Encode("", render.Public(c))), settings
+func (r *Applied) Describe(c Cluster, settings Tree, made time.Time) {
+	r.Description, r.Settings = string(Encode("", Public(c))), settings
 	if made.After(r.Made) {
 		r.Made = made
 	}
@@ -105,7 +102,7 @@ func sealer(id string) (cipher.AEAD, []byte) {
 }
 
 // Beside returns the settings with the record. Equal records give equal texts.
-func (r Applied) Beside(settings spec.Tree, id string) spec.Tree {
+func (r Applied) Beside(settings Tree, id string) Tree {
 	var packed bytes.Buffer
 	w, _ := flate.NewWriter(&packed, flate.BestCompression) // the level is valid
 	if err := errors.Join(json.NewEncoder(w).Encode(r), w.Close()); err != nil {
@@ -116,21 +113,21 @@ func (r Applied) Beside(settings spec.Tree, id string) spec.Tree {
 	sum.Write(packed.Bytes())
 	nonce := slices.Clip(sum.Sum(nil)[:aead.NonceSize()])
 	all := maps.Clone(settings)
-	all.Set(spec.RecordKey, base64.StdEncoding.EncodeToString(aead.Seal(nonce, nonce, packed.Bytes(), nil)))
+	all.Set(RecordKey, base64.StdEncoding.EncodeToString(aead.Seal(nonce, nonce, packed.Bytes(), nil)))
 	return all
 }
 
 // AppliedIn returns the record of a dynamic configuration. Another cluster's, as after a restore with a new plan, counts as none.
 // A cluster without one is taken to have all the defaults that it is ever to have.
-func AppliedIn(dynamic spec.Tree, c spec.Cluster) (r Applied, found bool) {
+func AppliedIn(dynamic Tree, c Cluster) (r Applied, found bool) {
 	aead, _ := sealer(c.ID)
-	if sealed, _ := base64.StdEncoding.DecodeString(dynamic.Text(spec.RecordKey)); len(sealed) > aead.NonceSize() {
+	if sealed, _ := base64.StdEncoding.DecodeString(dynamic.Text(RecordKey)); len(sealed) > aead.NonceSize() {
 		packed, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], nil)
 		if err == nil && json.NewDecoder(io.LimitReader(flate.NewReader(bytes.NewReader(packed)), 16<<20)).Decode(&r) == nil {
 			return r, true
 		}
 	}
-	for _, key := range render.Defaults(c).Keys() {
+	for _, key := range Defaults(c).Keys() {
 		if dynamic[key] == "" && !slices.Contains(explicit, key) {
 			r.Without = append(r.Without, key)
 		}

@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/render"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // explicit are the plan's defaults that cluster.yml has to override for a cluster that runs with the agent's own.
@@ -25,7 +23,7 @@ type AppliedLocal struct {
 
 // Adopt puts into a description what has been set beside it, before the first `regent apply` that would undo that.
 // members are by their names, and current may be nil. It returns lines for the user.
-func (r Applied) Adopt(c *spec.Cluster, current spec.Tree, members map[string]AppliedLocal) (lines []string, err error) {
+func (r Applied) Adopt(c *Cluster, current Tree, members map[string]AppliedLocal) (lines []string, err error) {
 	a := adoption{c: c, planned: *c}
 	c.Dynamic, c.Hosts = maps.Clone(c.Dynamic), slices.Clone(c.Hosts)
 	own := map[string]map[string]string{} // by key and member
@@ -34,7 +32,7 @@ func (r Applied) Adopt(c *spec.Cluster, current spec.Tree, members map[string]Ap
 			setIn(own, key, name, text)
 		}
 		for key, text := range m.System {
-			if config.WhoSets(strings.TrimPrefix(key, spec.Parameters+".")) != config.SetByAll { // or else it has had no effect
+			if config.WhoSets(strings.TrimPrefix(key, Parameters+".")) != config.SetByAll { // or else it has had no effect
 				setIn(own, key, name, text)
 			}
 		}
@@ -47,7 +45,7 @@ func (r Applied) Adopt(c *spec.Cluster, current spec.Tree, members map[string]Ap
 	if current == nil {
 		return a.lines, nil
 	}
-	planned := render.Dynamic(*c, r.Without, nil)
+	planned := Dynamic(*c, r.Without, nil)
 	for _, key := range current.Keys(planned) {
 		overridden := len(members) > 0
 		for _, m := range members {
@@ -56,7 +54,7 @@ func (r Applied) Adopt(c *spec.Cluster, current spec.Tree, members map[string]Ap
 		}
 		fromPlan := r.Settings != nil && current.Same(r.Settings, key)
 		named := c.Sets(key) || c.Dynamic[key] != "" || key == "regent.takeover_after" && c.TakeoverAfter != 0
-		if current.Same(planned, key) || key == spec.HBA || overridden || fromPlan || named {
+		if current.Same(planned, key) || key == HBA || overridden || fromPlan || named {
 			continue
 		}
 		if err := a.ofCluster(key, current); err != nil {
@@ -74,14 +72,14 @@ func setIn(all map[string]map[string]string, key, member, text string) {
 }
 
 type adoption struct {
-	c *spec.Cluster
+	c *Cluster
 	// planned is the description before the adoption.
-	planned spec.Cluster
+	planned Cluster
 	lines   []string
 }
 
 func (a *adoption) note(key, text, where string) {
-	a.lines = append(a.lines, key+": "+spec.Hide(key, text)+where)
+	a.lines = append(a.lines, key+": "+Hide(key, text)+where)
 }
 
 // ofMembers takes a value for all, if all members have it.
@@ -91,7 +89,7 @@ func (a *adoption) ofMembers(key string, texts map[string]string) error {
 	for i, h := range a.c.Hosts {
 		text, has := texts[h.Name]
 		planned := a.planned.SettingsOf(h).All()
-		at := slices.IndexFunc(planned, func(v spec.Value) bool { return strings.EqualFold(v.Key(), key) })
+		at := slices.IndexFunc(planned, func(v Value) bool { return strings.EqualFold(v.Key(), key) })
 		into, where := &a.c.Hosts[i].Settings, ", for "+h.Name
 		if common {
 			into, where = &a.c.Settings, ""
@@ -110,17 +108,17 @@ func (a *adoption) ofMembers(key string, texts map[string]string) error {
 	return nil
 }
 
-func (a *adoption) ofCluster(key string, current spec.Tree) error {
+func (a *adoption) ofCluster(key string, current Tree) error {
 	if current[key] == "" && slices.Contains(explicit, key) {
-		current = spec.Tree{key: config.DynamicDefault(key)}
+		current = Tree{key: config.DynamicDefault(key)}
 	}
 	text := current.Text(key)
 	seconds, _ := strconv.Atoi(text) // anything else goes below dynamic
 	switch {
 	case current[key] == "": // the plan adds it
 		return nil
-	case strings.HasPrefix(key, spec.Parameters+"."):
-		if config.WhoSets(strings.TrimPrefix(key, spec.Parameters+".")) == config.SetByAgent { // it has had no effect
+	case strings.HasPrefix(key, Parameters+"."):
+		if config.WhoSets(strings.TrimPrefix(key, Parameters+".")) == config.SetByAgent { // it has had no effect
 			return nil
 		}
 		if !a.c.Add(key, text) {
@@ -134,7 +132,7 @@ func (a *adoption) ofCluster(key string, current spec.Tree) error {
 	default:
 		a.c.Creation.Async = a.c.Creation.Async && key != "synchronous_mode"
 		if a.c.Dynamic == nil {
-			a.c.Dynamic = spec.Tree{}
+			a.c.Dynamic = Tree{}
 		}
 		a.c.Dynamic[key], key = current[key], "dynamic."+key
 	}

@@ -5,8 +5,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"slices"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // newRepository reports whether the plan has got its backups with this request.
@@ -16,13 +14,13 @@ func (r Result) newRepository() bool {
 
 // completeBackups gives a new repository the default schedule and compression, and an encrypted one its key. A key is never replaced or
 // dropped, because backups may depend on it. A repository that is shared with the first cluster has that one's.
-func completeBackups(out *Result, f *first, stored *spec.Secrets) {
+func completeBackups(out *Result, f *first, stored *Secrets) {
 	b, was := &out.Cluster.Backups, out.Before
 	if f != nil && f.sharesRepository(out.Cluster) {
 		return
 	}
 	if out.newRepository() {
-		b.FullOn, b.FastCompression = cmp.Or(b.FullOn, spec.DefaultFullOn), true
+		b.FullOn, b.FastCompression = cmp.Or(b.FullOn, DefaultFullOn), true
 	}
 	b.FastCompression = b.FastCompression || b.To != "" && was != nil && was.Backups.To != b.To
 	hadKey := was != nil && was.Backups.Encrypted && was.Backups.To == b.To
@@ -32,7 +30,7 @@ func completeBackups(out *Result, f *first, stored *spec.Secrets) {
 }
 
 // checkSharedBackups keeps a promoted cluster from deleting, or failing to read, the backups of the first.
-func (f *first) checkSharedBackups(c spec.Cluster) error {
+func (f *first) checkSharedBackups(c Cluster) error {
 	ours, theirs := c.Backups, f.cluster.Backups
 	if f.sharesRepository(c) && (ours.FullOn != theirs.FullOn || ours.Encrypted != theirs.Encrypted) {
 		return fmt.Errorf("the clusters share their backups, so this one needs the options of %s: --full-on=%s --encrypt-backups=%t",
@@ -57,7 +55,7 @@ func (r Result) backupCautions() (all []string) {
 	if was.To == b.To && was.Encrypted != b.Encrypted {
 		all = append(all, "the encryption of a repository cannot be changed. If the cluster exists, also give a new --backups.")
 	}
-	ownTimer := func(h spec.Host) bool { return c.SettingsOf(h).Timer.Has("OnCalendar") }
+	ownTimer := func(h Host) bool { return c.SettingsOf(h).Timer.Has("OnCalendar") }
 	if was.FullOn == "" && c.KeepsByTime() && slices.ContainsFunc(c.Members(), ownTimer) {
 		all = append(all, "backups are now kept for the last 7 days, and no longer the last 7 full ones. "+
 			"To keep more, set pgbackrest.repo1-retention-full in cluster.yml before you apply this.")

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // safeTakeover is the lowest takeover_after that has ridden out every brief disturbance of docs/reference/disturbances.md.
@@ -14,7 +12,7 @@ const safeTakeover = 4
 // Cautions warn of changes that do something else than a user would expect.
 func (r Result) Cautions() (all []string) {
 	c, was := r.Cluster, r.Before
-	timed := func(h spec.Host) bool {
+	timed := func(h Host) bool {
 		s := c.SettingsOf(h)
 		return s.Timer.Has("OnCalendar") && len(s.Regent.Backup) == 0
 	}

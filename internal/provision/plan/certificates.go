@@ -12,7 +12,6 @@ import (
 
 	"github.com/pgregent/regent/internal/base/tlsconf"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -28,8 +27,8 @@ const (
 type certifier struct {
 	dir       *directory
 	request   Request
-	cluster   spec.Cluster
-	authority spec.Authority
+	cluster   Cluster
+	authority Authority
 	rotation  rotation
 	// keyDir has the authority's key, unless the description names a file.
 	keyDir  *directory
@@ -40,7 +39,7 @@ type certifier struct {
 }
 
 // newCertifier loads or creates the authority, and records in the description where the user's own key is.
-func newCertifier(dir *directory, r Request, c *spec.Cluster, turn rotation, f *first) (*certifier, error) {
+func newCertifier(dir *directory, r Request, c *Cluster, turn rotation, f *first) (*certifier, error) {
 	from := dir
 	if f != nil {
 		from = f.dir
@@ -50,7 +49,7 @@ func newCertifier(dir *directory, r Request, c *spec.Cluster, turn rotation, f *
 	if err != nil {
 		return nil, err
 	}
-	a, err := spec.ReadAuthority(text, r.Now)
+	a, err := ReadAuthority(text, r.Now)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", source, err)
 	}
@@ -86,11 +85,11 @@ func authorityText(dir *directory, r Request, renews bool, turn rotation) (text 
 		return text, r.CACert, err
 	case dir.exists:
 		text, err = dir.need(caCert)
-		if isFormer := spec.RootOf(text, []byte(turn.Root)) != nil; !renews || !isFormer {
+		if isFormer := RootOf(text, []byte(turn.Root)) != nil; !renews || !isFormer {
 			return text, dir.file(caCert), err
 		}
 	}
-	text, key, err := spec.CreateAuthority("Authority of the cluster "+r.Name[:min(len(r.Name), 32)], r.Now)
+	text, key, err := CreateAuthority("Authority of the cluster "+r.Name[:min(len(r.Name), 32)], r.Now)
 	dir.write(caKey, key)
 	return text, caCert, err
 }
@@ -121,7 +120,7 @@ func (c *certifier) signer() (crypto.PrivateKey, error) {
 func (c *certifier) loadShared() error {
 	_, _, s3 := c.cluster.Backups.S3()
 	secure := slices.ContainsFunc(append(slices.Clone(c.cluster.Etcd), c.cluster.Consul), func(server string) bool {
-		return spec.Server(server, "http").Scheme == "https"
+		return Server(server, "http").Scheme == "https"
 	})
 	const needsTLS = "an https:// address in --etcd or --consul"
 	c.shared = map[string][]byte{}
@@ -129,11 +128,11 @@ func (c *certifier) loadShared() error {
 		name, flag, needs string
 		used              bool
 	}{
-		{spec.S3CAFile, "--s3-ca", "--backups s3://BUCKET/PATH", s3}, {spec.StoreCAFile, "--dcs-ca", needsTLS, secure},
-		{spec.StoreCertFile, "--dcs-cert", needsTLS, secure}, {spec.StoreKeyFile, "--dcs-key", needsTLS, secure},
+		{S3CAFile, "--s3-ca", "--backups s3://BUCKET/PATH", s3}, {StoreCAFile, "--dcs-ca", needsTLS, secure},
+		{StoreCertFile, "--dcs-cert", needsTLS, secure}, {StoreKeyFile, "--dcs-key", needsTLS, secure},
 	} {
 		source := c.request.Files[f.name]
-		if own, _ := c.dir.read(certificatesDir + f.name); own == nil && source == "" && f.name == spec.S3CAFile &&
+		if own, _ := c.dir.read(certificatesDir + f.name); own == nil && source == "" && f.name == S3CAFile &&
 			c.cluster.Backups.Stanza != "" {
 			if text, _ := c.keyDir.read(certificatesDir + f.name); text != nil { // a shared repository has the same authority
 				c.shared[f.name] = text
@@ -143,7 +142,7 @@ func (c *certifier) loadShared() error {
 			return fmt.Errorf("%s needs %s", f.flag, f.needs)
 		}
 		if source != "" {
-			text, err := readPEM(source, f.name == spec.StoreKeyFile)
+			text, err := readPEM(source, f.name == StoreKeyFile)
 			if err != nil {
 				return fmt.Errorf("%s %s: %w", f.flag, source, err)
 			}
@@ -157,7 +156,7 @@ func (c *certifier) loadShared() error {
 			c.shared[f.name] = text
 		}
 	}
-	if cert, key := c.shared[spec.StoreCertFile], c.shared[spec.StoreKeyFile]; cert != nil || key != nil {
+	if cert, key := c.shared[StoreCertFile], c.shared[StoreKeyFile]; cert != nil || key != nil {
 		if _, err := tls.X509KeyPair(cert, key); err != nil {
 			return fmt.Errorf("--dcs-cert and --dcs-key must be a certificate and its unencrypted key: %w", err)
 		}
@@ -168,20 +167,20 @@ func (c *certifier) loadShared() error {
 // readPEM leaves out any key that a certificate's file has, because an authority's key must reach no host.
 func readPEM(path string, isKey bool) ([]byte, error) {
 	text, err := nolink.Read(path)
-	if err == nil && len(text) > spec.MaxBundleSize/8 {
+	if err == nil && len(text) > MaxBundleSize/8 {
 		err = errors.New("it is too large")
 	}
 	if err != nil || isKey {
 		return text, err
 	}
-	all, err := spec.Certificates(text)
-	return spec.EncodePEM(all...), err
+	all, err := Certificates(text)
+	return EncodePEM(all...), err
 }
 
 // filesFor returns the files of a bundle. A member keeps its certificate while that fits, and its key as long as the
 // authority: so a renewal replaces one file, and no restart can find a certificate beside the wrong key.
-func (c *certifier) filesFor(b spec.Bundle) (map[string][]byte, error) {
-	files := map[string][]byte{spec.CAFile: c.rotation.trusted(c.authority)}
+func (c *certifier) filesFor(b Bundle) (map[string][]byte, error) {
+	files := map[string][]byte{CAFile: c.rotation.trusted(c.authority)}
 	if !b.IsMember() {
 		return files, nil
 	}
@@ -191,16 +190,16 @@ func (c *certifier) filesFor(b spec.Bundle) (map[string][]byte, error) {
 	}
 	h, now := b.Host(), c.request.Now
 	keyFile, certFile := certificatesDir+h.Name+hostKey, certificatesDir+h.Name+hostCert
-	r := spec.CertRequest{Subject: h.Name, Names: append([]string{h.Address, "localhost", "127.0.0.1", "::1"}, c.cluster.Names...)}
-	if spec.IsDNSName(h.Name) {
+	r := CertRequest{Subject: h.Name, Names: append([]string{h.Address, "localhost", "127.0.0.1", "::1"}, c.cluster.Names...)}
+	if IsDNSName(h.Name) {
 		r.Names = append(r.Names, h.Name)
 	}
 	cert, err := c.dir.read(certFile)
 	if err == nil {
 		r.Key, err = c.dir.read(keyFile)
 	}
-	if ofFormer := cert != nil && spec.RootOf(cert, c.authority.Root()) == nil; err == nil && (r.Key == nil || ofFormer) {
-		r.Key, err = spec.NewKey()
+	if ofFormer := cert != nil && RootOf(cert, c.authority.Root()) == nil; err == nil && (r.Key == nil || ofFormer) {
+		r.Key, err = NewKey()
 	}
 	if err == nil && (c.request.Renew || !c.authority.Fits(cert, r, now)) {
 		var signer crypto.PrivateKey
@@ -213,9 +212,9 @@ func (c *certifier) filesFor(b spec.Bundle) (map[string][]byte, error) {
 	}
 	c.dir.write(keyFile, r.Key)
 	c.dir.write(certFile, cert)
-	if chain, _ := spec.Certificates(cert); c.expires.IsZero() || chain[0].NotAfter.Before(c.expires) { // it was just verified
+	if chain, _ := Certificates(cert); c.expires.IsZero() || chain[0].NotAfter.Before(c.expires) { // it was just verified
 		c.expires = chain[0].NotAfter
 	}
-	files[spec.CertFile], files[spec.KeyFile] = cert, r.Key
+	files[CertFile], files[KeyFile] = cert, r.Key
 	return files, nil
 }

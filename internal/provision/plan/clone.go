@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/config"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // original is the plan of the cluster from whose backups a clone begins. Its keys go only into the members' bundles, and
@@ -20,10 +19,10 @@ type original struct {
 }
 
 // openOriginal returns nil unless the request or the description names such a cluster. It records that in the description.
-func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error) {
+func openOriginal(dir *directory, r Request, c *Cluster) (*original, error) {
 	if r.CloneOf != "" {
 		place, _ := filepath.Rel(resolve(r.Dir, "."), resolve(r.CloneOf, ".")) // both are absolute
-		c.CloneOf = &spec.Origin{Dir: place, ToTime: r.ToTime}
+		c.CloneOf = &Origin{Dir: place, ToTime: r.ToTime}
 	}
 	if c.CloneOf == nil {
 		return nil, nil
@@ -49,16 +48,16 @@ func openOriginal(dir *directory, r Request, c *spec.Cluster) (*original, error)
 		c.Catalog = f.cluster.Catalog
 		c.Databases = slices.Clone(c.Databases)
 		for i, d := range c.Databases { // the original's jobs may reach other servers
-			c.Databases[i].Extensions = spec.Without(d.Extensions, []string{"pg_cron"})
+			c.Databases[i].Extensions = Without(d.Extensions, []string{"pg_cron"})
 		}
 	}
-	s3CA, err := f.dir.read(certificatesDir + spec.S3CAFile)
+	s3CA, err := f.dir.read(certificatesDir + S3CAFile)
 	return &original{f, s3CA}, cmp.Or(err, f.cluster.Check())
 }
 
 // withDefaults encrypts a new clone's backups if the original's are, because they have the same data.
-func (o *original) withDefaults(options func(*spec.Cluster)) func(*spec.Cluster) {
-	return func(c *spec.Cluster) {
+func (o *original) withDefaults(options func(*Cluster)) func(*Cluster) {
+	return func(c *Cluster) {
 		c.Backups.Encrypted = o.cluster.Backups.Encrypted
 		options(c)
 		if c.Backups.To == "" && o.cluster.Backups.Encrypted {
@@ -68,7 +67,7 @@ func (o *original) withDefaults(options func(*spec.Cluster)) func(*spec.Cluster)
 }
 
 // checkApart refuses a clone that could be taken for the original, or write to its repository.
-func (o *original) checkApart(c spec.Cluster) error {
+func (o *original) checkApart(c Cluster) error {
 	if c.CloneOf == nil {
 		return nil
 	}
@@ -82,7 +81,7 @@ func (o *original) checkApart(c spec.Cluster) error {
 		return fmt.Errorf("a clone only reads the backups of %s: give it another --backups, or none", name)
 	}
 	for _, h := range c.Hosts {
-		if slices.ContainsFunc(o.cluster.Hosts, func(theirs spec.Host) bool { theirs.Name = h.Name; return theirs.Is(h) }) {
+		if slices.ContainsFunc(o.cluster.Hosts, func(theirs Host) bool { theirs.Name = h.Name; return theirs.Is(h) }) {
 			return fmt.Errorf("%s is a host of %s: a clone needs hosts of its own", h.Address, name)
 		}
 	}
@@ -90,20 +89,20 @@ func (o *original) checkApart(c spec.Cluster) error {
 }
 
 // addTo gives a member's bundle the original's first repository.
-func (o *original) addTo(b *spec.Bundle) {
+func (o *original) addTo(b *Bundle) {
 	if b.Cluster.CloneOf == nil || !b.IsMember() {
 		return
 	}
 	theirs, s := o.cluster.Backups, o.secrets
-	other := func(v spec.Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }
-	b.Original = &spec.Original{
-		Backups: spec.Backups{
+	other := func(v Value) bool { return !strings.HasPrefix(v.Name, "repo1-") }
+	b.Original = &Original{
+		Backups: Backups{
 			To: theirs.To, Endpoint: theirs.Endpoint, Region: theirs.Region, Encrypted: theirs.Encrypted, Stanza: o.cluster.Stanza(),
 		},
 		PgBackRest: slices.DeleteFunc(slices.Clone(o.cluster.PgBackRest), other),
-		Secrets:    spec.Secrets{BackupKey: s.BackupKey, S3KeyID: s.S3KeyID, S3Key: s.S3Key},
+		Secrets:    Secrets{BackupKey: s.BackupKey, S3KeyID: s.S3KeyID, S3Key: s.S3Key},
 	}
 	if o.s3CA != nil {
-		b.Files[spec.OriginalCAFile] = o.s3CA
+		b.Files[OriginalCAFile] = o.s3CA
 	}
 }

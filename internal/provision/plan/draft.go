@@ -3,8 +3,6 @@ package plan
 import (
 	"bytes"
 	"fmt"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // Draft is a request that has been carried out in memory.
@@ -51,5 +49,5 @@ func (d *Draft) Commit() error {
 
 // Reread makes a request that changes nothing but what the user has edited.
 func Reread(name, dir string) Request {
-	return Request{Name: name, Dir: dir, Options: func(*spec.Cluster) {}}
+	return Request{Name: name, Dir: dir, Options: func(*Cluster) {}}
 }

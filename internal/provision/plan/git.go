@@ -17,7 +17,6 @@ import (
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -76,7 +75,7 @@ func secretBelow(key string, n *yamltree.Node) (found string) {
 	if n == nil || strings.HasSuffix(key, "authority_key") { // that is a path
 		return ""
 	}
-	if n.IsScalar() && !noSecret.MatchString(n.Text) && spec.Hide(key, n.Text) != n.Text {
+	if n.IsScalar() && !noSecret.MatchString(n.Text) && Hide(key, n.Text) != n.Text {
 		return key
 	}
 	for _, item := range n.List {
@@ -136,7 +135,7 @@ func askGit(ctx context.Context, path, key string) (warnings []string) {
 	} else if slices.Contains(list("--others", "--ignored"), clusterFile) {
 		warnings = append(warnings, advice+"Until then, Git ignores the file.")
 	}
-	if tracked = spec.Without(tracked, []string{clusterFile}); len(tracked) > 0 {
+	if tracked = Without(tracked, []string{clusterFile}); len(tracked) > 0 {
 		warnings = append(warnings, "Git tracks files with secrets. If a commit with them has left this computer, change the passwords "+
 			"and run `regent apply --rotate`. Take the files out of Git with: "+untrack(tracked...))
 	}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 func TestGitGetsNoSecret(t *testing.T) {
@@ -31,7 +29,7 @@ func TestGitGetsNoSecret(t *testing.T) {
 	}
 	sh("git init -q shop; echo '!README.md' > shop/.gitignore")
 	r := Reread("shop", "shop")
-	r.Hosts, r.Now = []spec.Host{{Name: "pg1", Address: "10.0.0.1"}}, time.Now()
+	r.Hosts, r.Now = []Host{{Name: "pg1", Address: "10.0.0.1"}}, time.Now()
 	if _, err := Apply(r); err != nil {
 		t.Fatal(err)
 	}

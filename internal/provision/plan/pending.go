@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -16,7 +14,7 @@ const (
 // Pending is the work that a comparison of the hosts with the plan can't find.
 type Pending struct {
 	// Removed are hosts that were planned, with the addresses that they had. apply adds those of the cluster's record that the plan lacks.
-	Removed []spec.Host `yaml:"removed,omitempty"`
+	Removed []Host `yaml:"removed,omitempty"`
 	// ShutOut are the hosts of all kinds that have left the plan, until the plan rejects their addresses.
 	ShutOut []Leaver `yaml:"shut_out,omitempty"`
 	// Exposed is set until the passwords are being replaced that a former member or witness knows. ExposedPool is for a pool's.
@@ -44,12 +42,12 @@ type Leaver struct {
 
 // Is reports whether both are the same host.
 func (l Leaver) Is(other Leaver) bool {
-	return l.Name == other.Name && l.Client == other.Client && len(spec.Without(other.Addresses, l.Addresses)) == 0
+	return l.Name == other.Name && l.Client == other.Client && len(Without(other.Addresses, l.Addresses)) == 0
 }
 
-func (p Pending) shutOut(c *spec.Cluster) {
+func (p Pending) shutOut(c *Cluster) {
 	for _, h := range p.ShutOut {
-		c.ShutOut = slices.Concat(c.ShutOut, spec.Without(h.Addresses, c.ShutOut))
+		c.ShutOut = slices.Concat(c.ShutOut, Without(h.Addresses, c.ShutOut))
 	}
 }
 
@@ -70,34 +68,34 @@ func readPending(dir *directory) (p Pending, err error) {
 }
 
 func (p Pending) put(dir *directory) {
-	if text, _ := dir.read(pendingFile); string(spec.Encode("", p)) != "{}\n" { // readPending has reported an error
-		dir.write(pendingFile, spec.Encode(pendingComment, p))
+	if text, _ := dir.read(pendingFile); string(Encode("", p)) != "{}\n" { // readPending has reported an error
+		dir.write(pendingFile, Encode(pendingComment, p))
 	} else if text != nil {
 		dir.remove(pendingFile)
 	}
 }
 
 // notePending adds what a request takes from the plan. described has the hosts of cluster.yml, which alone knows their ssh.
-func notePending(dir *directory, r Request, out *Result, described []spec.Host, s spec.Secrets) (Pending, error) {
+func notePending(dir *directory, r Request, out *Result, described []Host, s Secrets) (Pending, error) {
 	p, err := readPending(dir)
 	if err != nil || out.Before == nil {
 		return p, err
 	}
-	text, _ := dir.read(spec.Clients + ".tar") // without it, the members' files still tell
-	if b, err := spec.ReadBundle(text); err == nil && b.Secrets.Application != s.Application {
+	text, _ := dir.read(Clients + ".tar") // without it, the members' files still tell
+	if b, err := ReadBundle(text); err == nil && b.Secrets.Application != s.Application {
 		p.ApplicationPassword = true
 	}
 	p.TakeoverAfter = false
-	among := func(hosts []spec.Host, h spec.Host) int { return slices.IndexFunc(hosts, h.Is) }
+	among := func(hosts []Host, h Host) int { return slices.IndexFunc(hosts, h.Is) }
 	for _, h := range out.Before.Hosts {
 		if i := among(described, h); i >= 0 {
 			h.SSH = described[i].SSH
 		}
 		if among(p.Removed, h) < 0 {
-			p.Removed = append(p.Removed, spec.Host{Name: h.Name, Address: h.Address, SSH: h.SSH, Witness: h.Witness})
+			p.Removed = append(p.Removed, Host{Name: h.Name, Address: h.Address, SSH: h.SSH, Witness: h.Witness})
 		}
 	}
-	p.Removed = slices.DeleteFunc(p.Removed, func(h spec.Host) bool { return among(out.Cluster.Hosts, h) >= 0 })
+	p.Removed = slices.DeleteFunc(p.Removed, func(h Host) bool { return among(out.Cluster.Hosts, h) >= 0 })
 	if r.Pending != nil {
 		r.Pending(&p)
 	}

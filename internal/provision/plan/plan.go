@@ -1,5 +1,5 @@
-// Package plan does the work of `regent init`: it keeps a cluster's private directory, and makes the hosts' bundles
-// from it. It contacts no host.
+// Package plan describes a cluster, and renders each host's files. It also does the work of `regent init`: it keeps a cluster's
+// private directory, and makes the hosts' bundles from it. It contacts no host.
 //
 //	cluster.yml      the description
 //	secrets.yml      the passwords
@@ -23,8 +23,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -40,12 +38,12 @@ const (
 type Request struct {
 	Name, Dir string
 	// Hosts are added, or change those of the same name. A witness stays one.
-	Hosts  []spec.Host
+	Hosts  []Host
 	Remove []string
 	// Options applies the options that were given.
-	Options func(*spec.Cluster)
+	Options func(*Cluster)
 	// Logins are for the object store and the DCS. They are used only where the cluster needs one and has none yet.
-	Logins spec.Secrets
+	Logins Secrets
 	// Files are paths of certificates and keys, by their names in a bundle.
 	Files map[string]string
 	// CACert and CAKey are the files of the user's own authority. CAPassword opens that key.
@@ -68,9 +66,9 @@ type Request struct {
 
 // Result says what a request has done.
 type Result struct {
-	Cluster spec.Cluster
+	Cluster Cluster
 	// Before is nil for a new cluster.
-	Before *spec.Cluster
+	Before *Cluster
 	// Changed names the bundles that have to be joined: those of hosts, and perhaps spec.Clients. It leaves out an
 	// bundle that gives its host the same files as before, as after the addition of another member.
 	Changed []string
@@ -98,7 +96,7 @@ type Result struct {
 
 // Prepare carries out a request in memory. It writes nothing, and holds no lock afterwards.
 func Prepare(r Request) (*Draft, error) {
-	if err := spec.CheckName("the cluster's name", r.Name); err != nil {
+	if err := CheckName("the cluster's name", r.Name); err != nil {
 		return nil, err
 	}
 	dir, err := openDirectory(r.Dir)
@@ -149,10 +147,10 @@ func Prepare(r Request) (*Draft, error) {
 }
 
 // packAll makes the bundles.
-func (d *Draft) packAll(r Request, secrets spec.Secrets, certs *certifier, original *original) (err error) {
+func (d *Draft) packAll(r Request, secrets Secrets, certs *certifier, original *original) (err error) {
 	dir, out := d.dir, &d.Result
-	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []spec.Host{{Name: spec.Clients}}) {
-		b := spec.Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
+	for _, h := range slices.Concat(out.Cluster.Witnesses(), out.Cluster.Members(), []Host{{Name: Clients}}) {
+		b := Bundle{For: h.Name, Cluster: out.Cluster.For(h.Name)}
 		b.Secrets = secretsFor(b, secrets)
 		if b.Files, err = certs.filesFor(b); err != nil {
 			return err
@@ -172,16 +170,16 @@ func (d *Draft) packAll(r Request, secrets spec.Secrets, certs *certifier, origi
 	for _, name := range r.Remove {
 		dir.remove(name+".tar", certificatesDir+name+hostKey, certificatesDir+name+hostCert)
 	}
-	d.Clients, d.Monitoring = d.Bundles[spec.Clients], packMonitoring(dir)
+	d.Clients, d.Monitoring = d.Bundles[Clients], packMonitoring(dir)
 	return nil
 }
 
 // load sets the description that the request starts from, and returns its secrets.
-func load(dir *directory, r Request, out *Result) (spec.Secrets, error) {
-	c := spec.New(r.Name, rand.Text())
-	s := spec.Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
+func load(dir *directory, r Request, out *Result) (Secrets, error) {
+	c := New(r.Name, rand.Text())
+	s := Secrets{Application: rand.Text(), Superuser: rand.Text(), Replication: rand.Text(), REST: rand.Text(), Raft: rand.Text()}
 	if dir.exists {
-		c, s = spec.Cluster{}, spec.Secrets{}
+		c, s = Cluster{}, Secrets{}
 		if err := errors.Join(dir.decode(clusterFile, &c), dir.decode(secretsFile, &s), checkWords(dir)); err != nil {
 			return s, err
 		}
@@ -198,7 +196,7 @@ func load(dir *directory, r Request, out *Result) (spec.Secrets, error) {
 }
 
 // describe applies the request to the description and the stored secrets. It returns the secrets for the bundles.
-func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Result) (s spec.Secrets, turn rotation, err error) {
+func describe(dir *directory, r Request, f *first, stored Secrets, out *Result) (s Secrets, turn rotation, err error) {
 	c := &out.Cluster
 	if f != nil && !dir.exists {
 		f.copyInto(c, &stored)
@@ -212,7 +210,7 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 		pending.shutOut(c)
 	}
 	c.ShutOut = slices.DeleteFunc(slices.Clone(c.ShutOut), func(address string) bool {
-		return slices.ContainsFunc(c.Hosts, func(h spec.Host) bool { return h.Address == address })
+		return slices.ContainsFunc(c.Hosts, func(h Host) bool { return h.Address == address })
 	})
 	if err := cmp.Or(err, c.Check()); err != nil {
 		return s, turn, err
@@ -250,24 +248,24 @@ func describe(dir *directory, r Request, f *first, stored spec.Secrets, out *Res
 }
 
 // lastPlanned is the description before any edits of its file, as far as a bundle tells.
-func lastPlanned(dir *directory, c spec.Cluster) spec.Cluster {
-	text, _ := dir.read(spec.Clients + ".tar") // pack makes it again
-	if b, err := spec.ReadBundle(text); err == nil {
+func lastPlanned(dir *directory, c Cluster) Cluster {
+	text, _ := dir.read(Clients + ".tar") // pack makes it again
+	if b, err := ReadBundle(text); err == nil {
 		return b.Cluster
 	}
 	return c
 }
 
-func changeHosts(c *spec.Cluster, r Request) error {
+func changeHosts(c *Cluster, r Request) error {
 	c.Hosts = slices.Clone(c.Hosts)
 	for _, name := range r.Remove {
 		if _, known := c.Host(name); !known {
-			return fmt.Errorf("--remove %s: the cluster has only %s", name, spec.Names(c.Hosts))
+			return fmt.Errorf("--remove %s: the cluster has only %s", name, Names(c.Hosts))
 		}
-		c.Hosts = slices.DeleteFunc(c.Hosts, func(h spec.Host) bool { return h.Name == name })
+		c.Hosts = slices.DeleteFunc(c.Hosts, func(h Host) bool { return h.Name == name })
 	}
 	for n, h := range r.Hosts {
-		named := func(other spec.Host) bool { return other.Name == h.Name }
+		named := func(other Host) bool { return other.Name == h.Name }
 		switch i := slices.IndexFunc(c.Hosts, named); {
 		case slices.ContainsFunc(r.Hosts[:n], named) || slices.Contains(r.Remove, h.Name):
 			return fmt.Errorf("the host %s is named twice", h.Name)
@@ -289,7 +287,7 @@ func changeHosts(c *spec.Cluster, r Request) error {
 }
 
 // fillLogins keeps stored logins, because the shell of a later call may well have somebody's personal ones.
-func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ bool) {
+func fillLogins(s *Secrets, given Secrets, c Cluster) (differ bool) {
 	_, _, s3 := c.Backups.S3()
 	for _, login := range []struct {
 		stored *string
@@ -313,10 +311,10 @@ func fillLogins(s *spec.Secrets, given spec.Secrets, c spec.Cluster) (differ boo
 
 // pack makes a host's bundle, unless the existing one has the same content. A new one is always later than the old.
 // It reports whether the host has to join again.
-func (r *Result) pack(dir *directory, b spec.Bundle, now time.Time) bool {
+func (r *Result) pack(dir *directory, b Bundle, now time.Time) bool {
 	name := b.For + ".tar"
 	text, _ := dir.read(name) // a missing or damaged bundle is made again
-	old, err := spec.ReadBundle(text)
+	old, err := ReadBundle(text)
 	b.Made = old.Made
 	defer func() {
 		if b.IsMember() && b.Made.After(r.Made) {
@@ -338,27 +336,27 @@ func (r *Result) pack(dir *directory, b spec.Bundle, now time.Time) bool {
 
 // packMonitoring derives that bundle from the clients', so that both have the same time.
 func packMonitoring(dir *directory) []byte {
-	text, _ := dir.read(spec.Clients + ".tar") // pack has checked or made it
-	b, err := spec.ReadBundle(text)
-	b.Secrets = spec.Secrets{}
-	if _, taken := b.Cluster.Host(spec.Monitoring); err == nil && !taken {
-		dir.write(spec.Monitoring+".tar", b.Tar())
+	text, _ := dir.read(Clients + ".tar") // pack has checked or made it
+	b, err := ReadBundle(text)
+	b.Secrets = Secrets{}
+	if _, taken := b.Cluster.Host(Monitoring); err == nil && !taken {
+		dir.write(Monitoring+".tar", b.Tar())
 	}
 	return b.Tar()
 }
 
 // ParseHost reads NAME=ADDRESS or NAME=ADDRESS@SITE.
-func ParseHost(text string) (spec.Host, error) {
+func ParseHost(text string) (Host, error) {
 	name, rest, _ := strings.Cut(text, "=")
 	address, site, sited := strings.Cut(rest, "@")
 	if inner, ok := strings.CutPrefix(address, "["); ok && strings.HasSuffix(inner, "]") {
 		address = strings.TrimSuffix(inner, "]")
 	}
 	if name == "" || address == "" || sited && site == "" {
-		return spec.Host{}, fmt.Errorf("%q is not a host: write NAME=ADDRESS, such as pg1=10.0.0.11, or NAME=ADDRESS@SITE", text)
+		return Host{}, fmt.Errorf("%q is not a host: write NAME=ADDRESS, such as pg1=10.0.0.11, or NAME=ADDRESS@SITE", text)
 	}
 	if _, err := netip.ParseAddr(strings.Trim(site, "[]")); err == nil || sited && address == "root" {
-		return spec.Host{}, fmt.Errorf("%q seems to name a user, but what follows @ is a site: write %s=%s", text, name, site)
+		return Host{}, fmt.Errorf("%q seems to name a user, but what follows @ is a site: write %s=%s", text, name, site)
 	}
-	return spec.Host{Name: name, Address: address, Site: site}, nil
+	return Host{Name: name, Address: address, Site: site}, nil
 }

@@ -11,7 +11,6 @@ import (
 
 	"github.com/pgregent/regent/internal/config/yamltree"
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // DefaultDir is named after the cluster, unless there is none and the working directory is the cluster's, or right below it.
@@ -20,7 +19,7 @@ func DefaultDir(name string) string {
 		var c struct{ Name, ID string }
 		text, _ := nolink.Read(filepath.Join(dir, clusterFile)) // usually there is none
 		_, lacksSecrets := nolink.Stat(filepath.Join(dir, secretsFile))
-		damaged := !spec.Peek(text, &c)
+		damaged := !Peek(text, &c)
 		if dir == name && text != nil || lacksSecrets == nil && damaged || c.Name == name && c.ID != "" {
 			return dir
 		}
@@ -36,7 +35,7 @@ func (d *directory) decode(name string, into any) error {
 	if err != nil {
 		return err
 	}
-	problems, _ := errors.AsType[spec.Problems](spec.Decode(text, into))
+	problems, _ := errors.AsType[Problems](Decode(text, into))
 	return problems.In(d.file(name))
 }
 
@@ -45,8 +44,8 @@ func (d *directory) put(name, comment string, value any) {
 	old := reflect.New(reflect.TypeOf(value)).Interface()
 	text, _ := d.read(name)         // decode reports the error
 	if d.decode(name, old) != nil { // a file with a mistake has been refused before
-		d.write(name, spec.Encode(comment, value))
-	} else if !same(parse(spec.Encode("", old)), parse(spec.Encode("", value))) {
+		d.write(name, Encode(comment, value))
+	} else if !same(parse(Encode("", old)), parse(Encode("", value))) {
 		d.write(name, rewrite(text, old, value))
 	}
 }
@@ -56,7 +55,7 @@ func (d *directory) put(name, comment string, value any) {
 func checkWords(dir *directory) (err error) {
 	for _, name := range []string{clusterFile, secretsFile} {
 		text, _ := dir.read(name) // decode reports the error
-		odd := spec.OddWords(text)
+		odd := OddWords(text)
 		entries, _ := os.ReadDir(dir.path) // openDirectory has read it
 		for _, e := range entries {
 			if len(odd) > 0 && filepath.Ext(e.Name()) == ".tar" {
@@ -71,9 +70,9 @@ func checkWords(dir *directory) (err error) {
 
 // linesOf returns the lines of a member's settings in cluster.yml as it will be written.
 func linesOf(dir *directory, name string) (lines []int, err error) {
-	var c spec.Cluster
+	var c Cluster
 	err = dir.decode(clusterFile, &c)
-	for _, v := range (spec.Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
+	for _, v := range (Bundle{For: name, Cluster: c.For(name)}).Settings().All() {
 		lines = append(lines, v.Line)
 	}
 	return lines, err

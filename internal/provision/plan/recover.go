@@ -3,13 +3,11 @@ package plan
 import (
 	"fmt"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // Recover makes a lost directory again from what a member has. It lacks the authority's key, the members' keys and the
 // bundles, which a rotation then makes on another computer. So no member ever has the new authority's key.
-func Recover(path string, b spec.Bundle, number int) error {
+func Recover(path string, b Bundle, number int) error {
 	dir, err := openDirectory(path)
 	if err != nil {
 		return err
@@ -18,14 +16,14 @@ func Recover(path string, b spec.Bundle, number int) error {
 	if dir.exists {
 		return fmt.Errorf("%s has a cluster already: move it away, or give another --dir", path)
 	}
-	root := spec.RootOf(b.Files[spec.CertFile], b.Files[spec.CAFile])
+	root := RootOf(b.Files[CertFile], b.Files[CAFile])
 	if root == nil {
 		return fmt.Errorf("the certificate of %s is not from an authority that it trusts: use another member", b.For)
 	}
-	chain, _ := spec.Certificates(b.Files[spec.CertFile]) // RootOf has parsed it
+	chain, _ := Certificates(b.Files[CertFile]) // RootOf has parsed it
 	dir.put(secretsFile, secretsComment, b.Secrets)
-	dir.write(caCert, spec.EncodePEM(append(chain[1:], root)...))
-	for _, name := range []string{spec.S3CAFile, spec.StoreCAFile, spec.StoreCertFile, spec.StoreKeyFile} {
+	dir.write(caCert, EncodePEM(append(chain[1:], root)...))
+	for _, name := range []string{S3CAFile, StoreCAFile, StoreCertFile, StoreKeyFile} {
 		dir.write(certificatesDir+name, b.Files[name])
 	}
 	b.Cluster.CloneOf = nil

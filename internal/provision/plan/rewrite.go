@@ -13,7 +13,6 @@ import (
 	"golang.org/x/text/transform"
 
 	"github.com/pgregent/regent/internal/config/yamltree"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const byteOrderMark = "\ufeff"
@@ -21,18 +20,18 @@ const byteOrderMark = "\ufeff"
 // rewrite changes a text that decodes to old, so that it decodes to value. It touches only the entries that differ, and keeps
 // every comment. Each attempt keeps less of the user's layout than the one before, and is checked by the real reader.
 func rewrite(text []byte, old, value any) []byte {
-	mark, canonical := "", spec.Encode("", value)
+	mark, canonical := "", Encode("", value)
 	if bytes.HasPrefix(text, []byte(byteOrderMark)) {
 		mark = byteOrderMark
 	}
 	text, _, _ = transform.Bytes(unicode.BOMOverride(encoding.Nop.NewDecoder()), text) // it has been decoded before
 	s := newSource(string(yamltree.SpaceComments(text)))
-	was, want := bare(parse(spec.Encode("", old))), bare(parse(canonical))
+	was, want := bare(parse(Encode("", old))), bare(parse(canonical))
 	for _, inherit := range []bool{true, false} {
 		m := merger{inherit, map[*yaml.Node]bool{}}
 		next := []byte(mark + s.print(unalias(m.merge(s.root, was, want), map[*yaml.Node]bool{})))
 		got := reflect.New(reflect.TypeOf(value)).Interface()
-		if spec.Decode(next, got) == nil && same(parse(spec.Encode("", got)), want) && s.keptIn(string(next)) {
+		if Decode(next, got) == nil && same(parse(Encode("", got)), want) && s.keptIn(string(next)) {
 			return next
 		}
 	}

@@ -10,8 +10,6 @@ import (
 	"github.com/aymanbagabas/go-udiff"
 	"golang.org/x/text/encoding/unicode"
 	"pgregory.net/rapid"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const byHand = `# c1
@@ -55,45 +53,45 @@ postgresql:
 # c21
 `
 
-func rewritten(t interface{ Fatalf(string, ...any) }, text string, change func(*spec.Cluster)) string {
-	var old, c, got spec.Cluster
-	if err := spec.Decode([]byte(text), &old); err != nil || spec.Decode([]byte(text), &c) != nil {
+func rewritten(t interface{ Fatalf(string, ...any) }, text string, change func(*Cluster)) string {
+	var old, c, got Cluster
+	if err := Decode([]byte(text), &old); err != nil || Decode([]byte(text), &c) != nil {
 		t.Fatalf("%v", err)
 	}
 	change(&c)
 	next := rewrite([]byte(text), old, c)
-	if err := spec.Decode(next, &got); err != nil || !same(parse(spec.Encode("", got)), parse(spec.Encode("", c))) {
+	if err := Decode(next, &got); err != nil || !same(parse(Encode("", got)), parse(Encode("", c))) {
 		t.Fatalf("%v:\n%s", err, next)
 	}
 	return string(next)
 }
 
 func TestOnlyTheLinesThatDifferAreRewritten(t *testing.T) {
-	for want, change := range map[string]func(*spec.Cluster){
-		"-    address: '10.0.0.1'   # c5\n+    address: 'db1'   # c5\n": func(c *spec.Cluster) { c.Hosts[0].Address = "db1" },
-		"+- name: pg5\n+  address: db5\n": func(c *spec.Cluster) {
-			c.Hosts = append(c.Hosts, spec.Host{Name: "pg5", Address: "db5"})
+	for want, change := range map[string]func(*Cluster){
+		"-    address: '10.0.0.1'   # c5\n+    address: 'db1'   # c5\n": func(c *Cluster) { c.Hosts[0].Address = "db1" },
+		"+- name: pg5\n+  address: db5\n": func(c *Cluster) {
+			c.Hosts = append(c.Hosts, Host{Name: "pg5", Address: "db5"})
 		},
-		"--   {name: pg3, address: 10.0.0.3}  # c10\n+# c10\n+# (Regent has removed pg3 here.)\n": func(c *spec.Cluster) {
+		"--   {name: pg3, address: 10.0.0.3}  # c10\n+# c10\n+# (Regent has removed pg3 here.)\n": func(c *Cluster) {
 			c.Hosts = slices.Delete(c.Hosts, 2, 3)
 		},
-		"+    site: b\n": func(c *spec.Cluster) {
+		"+    site: b\n": func(c *Cluster) {
 			c.Hosts[3].Site = "b"
 		},
-		"-names: [a, b] # c14\n+names: [a, b, c] # c14\n": func(c *spec.Cluster) {
+		"-names: [a, b] # c14\n+names: [a, b, c] # c14\n": func(c *Cluster) {
 			c.Names = append(c.Names, "c")
 		},
-		"-pool: no  # c15\n+pool: true  # c15\n": func(c *spec.Cluster) {
+		"-pool: no  # c15\n+pool: true  # c15\n": func(c *Cluster) {
 			c.Pool = true
 		},
-		"-regent.backup.max_age: 8d  # c16\n+regent.backup.max_age: 9d  # c16\n": func(c *spec.Cluster) {
+		"-regent.backup.max_age: 8d  # c16\n+regent.backup.max_age: 9d  # c16\n": func(c *Cluster) {
 			c.Regent.Backup[0].Text = "9d"
 		},
-		"+  mode: required\n": func(c *spec.Cluster) {
-			c.Watchdog = spec.Values{{Name: "mode", Text: "required"}}
+		"+  mode: required\n": func(c *Cluster) {
+			c.Watchdog = Values{{Name: "mode", Text: "required"}}
 		},
-		"+        jit: off\n": func(c *spec.Cluster) {
-			c.PostgreSQL.Parameters = append(c.PostgreSQL.Parameters, spec.Value{Name: "jit", Text: "off"})
+		"+        jit: off\n": func(c *Cluster) {
+			c.PostgreSQL.Parameters = append(c.PostgreSQL.Parameters, Value{Name: "jit", Text: "off"})
 		},
 	} {
 		for _, form := range []func(string) string{
@@ -110,28 +108,28 @@ func TestOnlyTheLinesThatDifferAreRewritten(t *testing.T) {
 
 func TestAnyChangeKeepsEachCommentOnce(t *testing.T) {
 	words := rapid.SampledFrom([]string{"a", "b", "on", "007", "a: b", "x # y", "it's", "two\nlines", "[", "null", "é"})
-	values := func(t *rapid.T, vs spec.Values) spec.Values {
-		vs = slices.DeleteFunc(vs, func(spec.Value) bool { return rapid.Bool().Draw(t, "drop") })
+	values := func(t *rapid.T, vs Values) Values {
+		vs = slices.DeleteFunc(vs, func(Value) bool { return rapid.Bool().Draw(t, "drop") })
 		for _, name := range rapid.SliceOfN(rapid.SampledFrom([]string{"x", "y.z", "max_age", "nofailover"}), 0, 2).Draw(t, "names") {
-			vs = append(vs, spec.Value{Name: name, Text: words.Draw(t, "text")})
+			vs = append(vs, Value{Name: name, Text: words.Draw(t, "text")})
 		}
 		return vs
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		text := byHand
 		for round := range 3 {
-			text = rewritten(t, text, func(c *spec.Cluster) {
+			text = rewritten(t, text, func(c *Cluster) {
 				h := &c.Hosts[rapid.IntRange(0, len(c.Hosts)-1).Draw(t, "host")]
 				changes := []func(){
 					func() { h.Address = words.Draw(t, "address") },
 					func() { h.Tags = values(t, h.Tags) },
 					func() { c.Hosts = rapid.Permutation(c.Hosts).Draw(t, "hosts")[:max(1, len(c.Hosts)-1)] },
-					func() { c.Hosts = slices.Insert(c.Hosts, 0, spec.Host{Name: fmt.Sprint("new", round), Voter: true}) },
+					func() { c.Hosts = slices.Insert(c.Hosts, 0, Host{Name: fmt.Sprint("new", round), Voter: true}) },
 					func() { c.Clients = append(c.Clients[len(c.Clients)/2:], words.Draw(t, "client")) },
 					func() { c.Names, c.Pool, c.Ports.REST = nil, !c.Pool, round },
 					func() { c.Regent.Backup, c.Watchdog = values(t, c.Regent.Backup), values(t, c.Watchdog) },
 					func() { c.PostgreSQL.Parameters = values(t, c.PostgreSQL.Parameters) },
-					func() { c.PostgreSQL.HBA = spec.Rules(values(t, spec.Values(c.PostgreSQL.HBA))) },
+					func() { c.PostgreSQL.HBA = Rules(values(t, Values(c.PostgreSQL.HBA))) },
 				}
 				for _, i := range rapid.SliceOfNDistinct(rapid.IntRange(0, len(changes)-1), 1, 4, rapid.ID).Draw(t, "changes") {
 					changes[i]()
@@ -152,7 +150,7 @@ func TestRareFormsKeepTheirComments(t *testing.T) {
 		"name: a # kept\n...\n---\n", "  name: a\n  # kept\n",
 		"names:\n-\n- a # kept\n", "id: &k name\n*k : a # kept\n", "id: \"a\u2028b\"\nname: >\n  a\n\n# kept",
 	} {
-		got := rewritten(t, text, func(c *spec.Cluster) { c.Name, c.Pool, c.Names = "b", true, []string{"a", "b"} })
+		got := rewritten(t, text, func(c *Cluster) { c.Name, c.Pool, c.Names = "b", true, []string{"a", "b"} })
 		if strings.Count(got, "# kept") != 1 {
 			t.Errorf("%q has become %q", text, got)
 		}
@@ -161,11 +159,11 @@ func TestRareFormsKeepTheirComments(t *testing.T) {
 
 func TestAReplacedPasswordStaysInNoComment(t *testing.T) {
 	const text = "application: 'old #1' # ours\npool_users:\n  # Ann\n  ann: \"old #2\"\n"
-	var old spec.Secrets
-	if err := spec.Decode([]byte(text), &old); err != nil {
+	var old Secrets
+	if err := Decode([]byte(text), &old); err != nil {
 		t.Fatal(err)
 	}
-	got := string(rewrite([]byte(text), old, spec.Secrets{Application: "new", PoolUsers: map[string]string{"b.c": "x"}}))
+	got := string(rewrite([]byte(text), old, Secrets{Application: "new", PoolUsers: map[string]string{"b.c": "x"}}))
 	if want := "application: 'new' # ours\npool_users:\n  b.c: x\n  # Ann\n  # (Regent has removed ann here.)\n"; got != want {
 		t.Error(got)
 	}

@@ -3,8 +3,6 @@ package plan
 import (
 	"crypto/rand"
 	"fmt"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 const (
@@ -50,7 +48,7 @@ func readRotation(dir *directory) (r rotation, err error) {
 	if err := dir.decode(rotationFile, &r); err != nil {
 		return r, err
 	}
-	_, err = spec.Certificates([]byte(r.Root))
+	_, err = Certificates([]byte(r.Root))
 	if err != nil || r.Round < RoundTrust || r.Round > RoundDrop || r.Raft == "" || r.REST == "" {
 		return r, fmt.Errorf("%s is damaged: restore it from your copy of the directory", dir.file(rotationFile))
 	}
@@ -59,7 +57,7 @@ func readRotation(dir *directory) (r rotation, err error) {
 
 // rotate goes to the round that the request names, and returns the former round too. Its file is written before all others,
 // and whatever still equals a former value is replaced. So a repeat completes an interrupted request.
-func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was int, err error) {
+func rotate(dir *directory, request Request, s *Secrets) (r rotation, was int, err error) {
 	if r, err = readRotation(dir); err != nil {
 		return r, 0, err
 	}
@@ -74,11 +72,11 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 		if err != nil {
 			return r, 0, err
 		}
-		chain, err := spec.Certificates(text)
+		chain, err := Certificates(text)
 		if err != nil {
 			return r, 0, fmt.Errorf("%s: %w", dir.file(caCert), err)
 		}
-		r, was = rotation{RoundTrust, string(spec.EncodePEM(chain[len(chain)-1])), s.Raft, s.REST, request.ShutsOut}, 0
+		r, was = rotation{RoundTrust, string(EncodePEM(chain[len(chain)-1])), s.Raft, s.REST, request.ShutsOut}, 0
 	case request.Rotate > r.Round+1:
 		return r, 0, fmt.Errorf("--rotate %d would cut hosts off. First give --rotate %d, and join on all hosts", request.Rotate, r.Round+1)
 	default:
@@ -100,7 +98,7 @@ func rotate(dir *directory, request Request, s *spec.Secrets) (r rotation, was i
 }
 
 // inUse returns the secrets that hosts have in this round.
-func (r rotation) inUse(s spec.Secrets) spec.Secrets {
+func (r rotation) inUse(s Secrets) Secrets {
 	switch r.Round {
 	case RoundTrust:
 		s.Raft, s.RaftAccepted, s.REST = r.Raft, s.Raft, r.REST
@@ -111,7 +109,7 @@ func (r rotation) inUse(s spec.Secrets) spec.Secrets {
 }
 
 // trusted returns the roots that hosts have in this round.
-func (r rotation) trusted(a spec.Authority) []byte {
+func (r rotation) trusted(a Authority) []byte {
 	if !r.underWay() || a.SameRoot([]byte(r.Root)) {
 		return a.Root()
 	}

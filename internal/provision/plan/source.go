@@ -8,8 +8,6 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v4"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // source prints a changed tree with the lines of the text that it came from. The YAML library would drop blank lines, indent
@@ -219,7 +217,7 @@ func track(n, printed *yaml.Node, moved map[int]int) {
 }
 
 func encode(n *yaml.Node, indent int) (lines []string) {
-	for line := range strings.Lines(string(spec.Encode("", plain(n)))) {
+	for line := range strings.Lines(string(Encode("", plain(n)))) {
 		lines = append(lines, strings.Repeat(" ", indent)+strings.TrimSuffix(line, "\n"))
 	}
 	return lines

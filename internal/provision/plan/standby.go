@@ -10,20 +10,19 @@ import (
 	"strings"
 
 	"github.com/pgregent/regent/internal/provision/nolink"
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // first is the plan of the cluster that a standby cluster follows. Only its directory has the authority and the passwords,
 // so that each has one place. It is only read.
 type first struct {
 	dir      *directory
-	cluster  spec.Cluster
-	secrets  spec.Secrets
+	cluster  Cluster
+	secrets  Secrets
 	rotation rotation
 }
 
 // openFirst returns nil unless the request or the description names such a cluster. The caller closes its directory.
-func openFirst(r Request, c spec.Cluster) (*first, error) {
+func openFirst(r Request, c Cluster) (*first, error) {
 	path := r.StandbyOf
 	switch {
 	case path == "" && c.StandbyOf == nil:
@@ -73,21 +72,21 @@ func resolve(dir, path string) string {
 
 // copyInto gives a new plan all options and the dynamic configuration of the first cluster, except for its hosts of all kinds,
 // its DCS and the authority's key.
-func (f *first) copyInto(c *spec.Cluster, s *spec.Secrets) {
+func (f *first) copyInto(c *Cluster, s *Secrets) {
 	name, id := c.Name, c.ID
-	*c, *s = f.cluster, spec.Secrets{}
+	*c, *s = f.cluster, Secrets{}
 	c.Name, c.ID, c.Hosts, c.Etcd, c.Consul, c.AuthorityKey = name, id, nil, nil, "", ""
 	c.AppHosts, c.MonitoringHosts, c.CloneOf, c.Dynamic = nil, nil, nil, maps.Clone(c.Dynamic)
 	maps.DeleteFunc(c.Dynamic, func(key, _ string) bool { return strings.HasPrefix(key, "slots.") }) // nobody would read them there
 }
 
 // link records the first cluster in the plan, and returns the secrets with that cluster's. own loses its copies of those.
-func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.Secrets, error) {
+func (f *first) link(dir *directory, c *Cluster, own *Secrets) (Secrets, error) {
 	if err := cmp.Or(f.checkSameTrust(dir, *c, *own), f.shareCatalog(dir, c)); err != nil {
 		return *own, err
 	}
 	place, _ := filepath.Rel(resolve(dir.path, "."), resolve(f.dir.path, ".")) // both are absolute
-	c.StandbyOf = &spec.Remote{Name: f.cluster.Name, ID: f.cluster.ID, Dir: place, Ports: f.cluster.Ports}
+	c.StandbyOf = &Remote{Name: f.cluster.Name, ID: f.cluster.ID, Dir: place, Ports: f.cluster.Ports}
 	for _, h := range f.cluster.Members() {
 		c.StandbyOf.Addresses = append(c.StandbyOf.Addresses, h.Address)
 	}
@@ -112,25 +111,25 @@ func (f *first) link(dir *directory, c *spec.Cluster, own *spec.Secrets) (spec.S
 }
 
 // shareCatalog copies the databases and users, which replication brings anyway. It refuses to overwrite an edit of them.
-func (f *first) shareCatalog(dir *directory, c *spec.Cluster) error {
-	text := func(c spec.Cluster) string { return string(spec.Encode("", c.WithoutSettings())) }
+func (f *first) shareCatalog(dir *directory, c *Cluster) error {
+	text := func(c Cluster) string { return string(Encode("", c.WithoutSettings())) }
 	if dir.exists && text(*c) != text(f.cluster) && text(*c) != text(lastPlanned(dir, *c)) {
 		return fmt.Errorf("a standby cluster gets its databases and users from %s: undo the edit in %s, and make it there",
 			f.dir.file(clusterFile), dir.file(clusterFile))
 	}
 	c.Catalog = f.cluster.Catalog
-	if len(spec.Without(c.FurtherUsers(), slices.Collect(maps.Keys(f.secrets.Users)))) > 0 {
+	if len(Without(c.FurtherUsers(), slices.Collect(maps.Keys(f.secrets.Users)))) > 0 {
 		return fmt.Errorf("the users in %s have changed: first run `regent apply %s`", f.dir.file(clusterFile), f.cluster.Name)
 	}
 	return c.Check()
 }
 
-func (f *first) sharesRepository(c spec.Cluster) bool {
+func (f *first) sharesRepository(c Cluster) bool {
 	return c.Backups.To != "" && strings.TrimRight(c.Backups.To, "/") == strings.TrimRight(f.cluster.Backups.To, "/")
 }
 
 // checkSameTrust refuses to link a directory that exists to a stranger, and to ignore a password that the user has written into it.
-func (f *first) checkSameTrust(dir *directory, c spec.Cluster, own spec.Secrets) error {
+func (f *first) checkSameTrust(dir *directory, c Cluster, own Secrets) error {
 	switch {
 	case !dir.exists:
 		return nil
@@ -142,14 +141,14 @@ func (f *first) checkSameTrust(dir *directory, c spec.Cluster, own spec.Secrets)
 	}
 	ours, errOurs := dir.need(caCert)
 	theirs, errTheirs := f.dir.need(caCert)
-	if err := errors.Join(errOurs, errTheirs); err != nil || spec.RootOf(ours, append(theirs, f.rotation.Root...)) != nil {
+	if err := errors.Join(errOurs, errTheirs); err != nil || RootOf(ours, append(theirs, f.rotation.Root...)) != nil {
 		return err
 	}
 	return fmt.Errorf("%s has a cluster with another authority than %s: plan the standby cluster in a new directory", dir.path, f.cluster.Name)
 }
 
 // checkDistinct refuses a member's name twice, because the primary would take that standby for its synchronous one.
-func (f *first) checkDistinct(c spec.Cluster) error {
+func (f *first) checkDistinct(c Cluster) error {
 	if strings.EqualFold(c.Name, f.cluster.Name) {
 		return fmt.Errorf("a standby cluster needs another name than %s, such as %[1]s-dr", f.cluster.Name)
 	}
@@ -159,15 +158,15 @@ func (f *first) checkDistinct(c spec.Cluster) error {
 				f.cluster.Name, h.Address, f.dir.file(clusterFile))
 		}
 	}
-	if err := spec.CheckApart(slices.Concat(f.cluster.Hosts, c.Hosts)); err != nil {
+	if err := CheckApart(slices.Concat(f.cluster.Hosts, c.Hosts)); err != nil {
 		return fmt.Errorf("the hosts must differ from those of %s: %w", f.cluster.Name, err)
 	}
 	return nil
 }
 
 // checkRepositoryOptions keeps a promoted cluster from deleting the backups that the first one keeps.
-func (f *first) checkRepositoryOptions(dir *directory, c spec.Cluster) error {
-	options := func(c spec.Cluster) (all []string) {
+func (f *first) checkRepositoryOptions(dir *directory, c Cluster) error {
+	options := func(c Cluster) (all []string) {
 		for _, v := range c.PgBackRest {
 			if strings.HasPrefix(v.Name, "repo1-") {
 				all = append(all, v.Name+"\n"+v.Text)
@@ -192,11 +191,11 @@ func standbyClusters(path string) (found [][2]string) {
 	for _, file := range files {
 		var c struct {
 			Name      string
-			StandbyOf spec.Remote `yaml:"standby_of"`
+			StandbyOf Remote `yaml:"standby_of"`
 		}
 		text, _ := nolink.Read(file) // likewise
 		dir := filepath.Dir(file)
-		if spec.Peek(text, &c) && c.StandbyOf.Dir != "" && resolve(dir, c.StandbyOf.Dir) == resolve(path, ".") {
+		if Peek(text, &c) && c.StandbyOf.Dir != "" && resolve(dir, c.StandbyOf.Dir) == resolve(path, ".") {
 			found = append(found, [2]string{c.Name, dir})
 		}
 	}

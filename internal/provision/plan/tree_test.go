@@ -3,8 +3,6 @@ package plan
 import (
 	"strings"
 	"testing"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 func TestFreeTreesAndUsersKeepTheirComments(t *testing.T) {
@@ -20,9 +18,9 @@ users:
 		"dynamic: {ttl: 20, slots: {a: {type: physical}, b: {type: logical}}, ignore_slots: [{name: x}]}\nusers: [{name: bob}, {name: eve}]",
 		"dynamic: {synchronous_mode: true, regent: {takeover_after: 5}}\nusers: [{name: ann, connection_limit: 3, settings: {work_mem: 1MB}}]",
 	} {
-		got := rewritten(t, text, func(c *spec.Cluster) {
-			*c = spec.Cluster{}
-			if err := spec.Decode([]byte(wanted), c); err != nil {
+		got := rewritten(t, text, func(c *Cluster) {
+			*c = Cluster{}
+			if err := Decode([]byte(wanted), c); err != nil {
 				t.Fatal(err)
 			}
 		})

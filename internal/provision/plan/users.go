@@ -6,13 +6,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // completeUsers generates the passwords of new users, and forgets those that the request names. Any other stays, because a
 // user may be missing by a slip. One who comes from pool_users brings its password along.
-func completeUsers(out *Result, r Request, stored *spec.Secrets) error {
+func completeUsers(out *Result, r Request, stored *Secrets) error {
 	former := stored.Users
 	stored.Users = map[string]string{}
 	for name, password := range former {
@@ -34,8 +32,8 @@ func completeUsers(out *Result, r Request, stored *spec.Secrets) error {
 }
 
 // ofPlanned leaves out the users that the description lacks, and names them.
-func ofPlanned(c spec.Cluster, s spec.Secrets) (_ spec.Secrets, others []string) {
-	others = spec.Without(slices.Sorted(maps.Keys(s.Users)), c.FurtherUsers())
+func ofPlanned(c Cluster, s Secrets) (_ Secrets, others []string) {
+	others = Without(slices.Sorted(maps.Keys(s.Users)), c.FurtherUsers())
 	s.Users = maps.Clone(s.Users)
 	for _, name := range others {
 		delete(s.Users, name)
@@ -43,18 +41,18 @@ func ofPlanned(c spec.Cluster, s spec.Secrets) (_ spec.Secrets, others []string)
 	return s, others
 }
 
-func secretsFor(b spec.Bundle, all spec.Secrets) spec.Secrets {
+func secretsFor(b Bundle, all Secrets) Secrets {
 	switch {
 	case b.IsMember():
 		if !b.Cluster.Backups.Encrypted {
 			all.BackupKey = ""
 		}
 		return all
-	case b.For == spec.Clients && b.Cluster.Pool:
-		return spec.Secrets{Application: all.Application, Users: all.Users, PoolUsers: all.PoolUsers, Sidecar: all.Sidecar}
-	case b.For == spec.Clients:
-		return spec.Secrets{Application: all.Application, Users: all.Users}
+	case b.For == Clients && b.Cluster.Pool:
+		return Secrets{Application: all.Application, Users: all.Users, PoolUsers: all.PoolUsers, Sidecar: all.Sidecar}
+	case b.For == Clients:
+		return Secrets{Application: all.Application, Users: all.Users}
 	default:
-		return spec.Secrets{Raft: all.Raft, RaftAccepted: all.RaftAccepted}
+		return Secrets{Raft: all.Raft, RaftAccepted: all.RaftAccepted}
 	}
 }

@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/pgregent/regent/internal/provision/spec"
 )
 
 // Git brings a colleague the description, and something else the secrets. So each of the two has a file with its version.
@@ -40,7 +38,7 @@ func isSecretPart(name string) bool {
 }
 
 // lineageOf leaves out what is right for one person's computer only. It notes the times of the new bundles in the directory.
-func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error) {
+func lineageOf(dir *directory, out Result, s Secrets) (l Lineage, err error) {
 	l.Digests, l.path, l.rotates = map[string]string{}, dir.path, out.Round != 0
 	c := out.Cluster
 	add := func(name string, value any) {
@@ -55,15 +53,15 @@ func lineageOf(dir *directory, out Result, s spec.Secrets) (l Lineage, err error
 	c.SSHUser, c.AuthorityKey, c.StandbyOf, c.CloneOf, c.Hosts = "", "", nil, nil, slices.Clone(c.Hosts)
 	for i, h := range c.Hosts {
 		h.SSH = ""
-		add("the host "+h.Name, spec.Encode("", h))
-		c.Hosts[i] = spec.Host{}
+		add("the host "+h.Name, Encode("", h))
+		c.Hosts[i] = Host{}
 		if text, _ := dir.read(certificatesDir + h.Name + hostCert); text != nil { // a witness has none
 			add(certificatesDir+h.Name+hostCert, text)
 		}
 	}
 	c.Hosts = nil
 	for prefix, value := range map[string]any{"": c, secretsFile + "'s ": s} {
-		d, _ := spec.ParseDocument(clusterFile, spec.Encode("", value)) // it was just encoded
+		d, _ := ParseDocument(clusterFile, Encode("", value)) // it was just encoded
 		for key, texts := range d.Values {
 			add(prefix+key, texts)
 		}
@@ -134,6 +132,6 @@ func NoteVersion(path string, r Applied) error {
 func (d *directory) noteVersion(v version, names ...string) {
 	for _, name := range names {
 		of := map[string]string{appliedFile: clusterFile, secretsAppliedFile: secretsFile}[name]
-		d.write(name, spec.Encode(fmt.Sprintf(appliedComment, of), v))
+		d.write(name, Encode(fmt.Sprintf(appliedComment, of), v))
 	}
 }
