@@ -98,7 +98,8 @@ func (s *Situation) Ignores(slot events.SlotState) bool {
 func (s *Situation) Local() (names []string) {
 	for _, slot := range s.Postgres.Slots {
 		read := slot.Type == events.SlotLogical && !slot.Lost && !strings.HasPrefix(slot.Name, "pg_")
-		if read && s.Settings.UseSlots && !s.Postgres.InRecovery && !slot.Failover && !s.Ignores(slot) && !Named(s.Settings.Slots, slot.Name) {
+		copied := slot.Failover && s.Postgres.SyncsSlots || Named(s.Settings.Slots, slot.Name)
+		if read && !copied && s.Settings.UseSlots && !s.Postgres.InRecovery && !s.Ignores(slot) {
 			names = append(names, slot.Name)
 		}
 	}
