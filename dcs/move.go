@@ -80,7 +80,7 @@ func KeepMove(now *events.StoreMove, next []byte) []byte {
 // caller may add further guards.
 func MarkMove(config events.DynamicConfig, m *events.StoreMove) Txn {
 	return Txn{
-		Guards: []Guard{{Key: KeyConfig, Absent: config.Stored() == 0, Version: config.Stored()}},
+		Guards: []Guard{Unchanged(KeyConfig, config.Stored())},
 		Writes: []Write{Put(KeyConfig, EncodeMove(config.Raw, m))},
 	}
 }
@@ -109,7 +109,7 @@ func CopyMove(from, target View, epoch string) (Txn, error) {
 	t := MarkMove(now.Config, &m)
 	config, _ := from.Get(KeyConfig)
 	t.Writes[0].Value = EncodeMove(config.Value, &m)
-	t.Guards = append(t.Guards, Guard{Key: KeyInitialize, Absent: now.Initialize.Version == 0, Version: now.Initialize.Version})
+	t.Guards = append(t.Guards, Unchanged(KeyInitialize, now.Initialize.Version))
 	t.Writes = append(t.Writes, Put(KeyInitialize, EncodeInitialize(old.Initialize.SystemID)))
 	if kv, ok := from.Get(KeyHistory); ok {
 		t.Writes = append(t.Writes, Put(KeyHistory, kv.Value))

@@ -21,7 +21,7 @@ func decodeTerm(kv KV) events.Term {
 
 // BeginTerm adds the write of a new term to a transaction, which then requires that the term key still has that version.
 func BeginTerm(t Txn, number uint64, version events.Revision) Txn {
-	t.Guards = append(t.Guards, unchanged(KeyTerm, version))
+	t.Guards = append(t.Guards, Unchanged(KeyTerm, version))
 	t.Writes = append(t.Writes, Put(KeyTerm, EncodeTerm(events.Term{Number: number})))
 	return t
 }
@@ -31,8 +31,8 @@ func BeginTerm(t Txn, number uint64, version events.Revision) Txn {
 func WriteBack(term events.Term, initialize events.Initialize, config string, configVersion, leaderVersion events.Revision) Txn {
 	t := Txn{
 		Guards: []Guard{
-			unchanged(KeyTerm, term.Version), unchanged(KeyInitialize, initialize.Version), unchanged(KeyConfig, configVersion),
-			unchanged(KeyLeader, leaderVersion),
+			Unchanged(KeyTerm, term.Version), Unchanged(KeyInitialize, initialize.Version), Unchanged(KeyConfig, configVersion),
+			Unchanged(KeyLeader, leaderVersion),
 		},
 		Writes: []Write{Put(KeyTerm, EncodeTerm(term)), Put(KeyInitialize, EncodeInitialize(initialize.SystemID))},
 	}
@@ -46,11 +46,6 @@ func WriteBack(term events.Term, initialize events.Initialize, config string, co
 // a claim to create one. It reports false if the view has a cluster.
 func RestoreInitialize(v View, id events.SystemID) (Txn, bool) {
 	k := decodeInitialize(v)
-	t := Txn{Guards: []Guard{unchanged(KeyInitialize, k.Version)}, Writes: []Write{Put(KeyInitialize, EncodeInitialize(id))}}
+	t := Txn{Guards: []Guard{Unchanged(KeyInitialize, k.Version)}, Writes: []Write{Put(KeyInitialize, EncodeInitialize(id))}}
 	return t, k.SystemID == ""
-}
-
-// unchanged requires that the key has that version. 0 means absent.
-func unchanged(key string, version events.Revision) Guard {
-	return Guard{Key: key, Absent: version == 0, Version: version}
 }

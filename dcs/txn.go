@@ -111,3 +111,8 @@ func SeizeInFailsafe(from events.Leader, lease events.LeaseID, sync events.Sync,
 		},
 	}
 }
+
+// Unchanged requires that the key has that version. 0 means that it is absent.
+func Unchanged(key string, version events.Revision) Guard {
+	return Guard{Key: key, Absent: version == 0, Version: version}
+}

@@ -78,7 +78,7 @@ func backupCommand(a *session.App) *cobra.Command {
 	f.BoolVar(&o.Record, "record", false, "only record that a good backup was made just now")
 	f.StringVar(&schedule, "schedule", "", "keep running, and make backups at the times of `CRON` in UTC, such as '30 2 * * *'")
 	f.BoolVar(&o.List, "list", false, "show the backups and the last verification; show and record the period that can be restored")
-	f.VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format of --list: pretty or json")
+	cmdline.FormatFlag(cmd, &format, "output format of --list: pretty or json", "pretty", "json")
 	f.BoolVar(&o.Verify, "verify", false, "restore the latest backup into a private copy, check it, and record the result")
 	f.StringVar(&o.Set, "set", "", "with --verify: take pgBackRest's backup with this `LABEL` instead of the latest")
 	f.BoolVar(&o.Due, "if-due", false, "with --verify: only on one standby, and only if a verification is due")

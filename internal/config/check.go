@@ -61,7 +61,7 @@ func (c *checker) section(path string, t *yamltree.Node) {
 // isMethod reports whether a key of the bootstrap or postgresql section is the mapping
 // of a custom method: one with a command, or one that is named as a method.
 func isMethod(path string, e *yamltree.Entry, section *yamltree.Node) bool {
-	if e.Value.IsNull() || e.Value.Kind != yamltree.Map {
+	if !e.Value.IsMap() {
 		return false
 	}
 	var named []string
@@ -189,7 +189,7 @@ func conform(row key, t *yamltree.Node) (message, hint string) {
 		if t.Kind == yamltree.List {
 			return "is a list, not a mapping", "write `key: value` lines below it, without dashes"
 		}
-		if t.Kind != yamltree.Map {
+		if !t.IsMap() {
 			return "is " + t.Kind.String() + ", not a mapping", "write `key: value` lines below it, indented deeper"
 		}
 	case tEnum:

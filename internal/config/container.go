@@ -47,7 +47,7 @@ func decodeContainer(root *yamltree.Node, wrong func(key, message, hint string))
 	r := reader{localIndex, root.At(containerSection), containerSection}
 	c := Container{EchoPostgresLog: r.boolean("echo_postgres_log"), TLSDir: r.text("tls_dir"), TLSCopy: r.text("tls_copy")}
 	c.PasswordsDir = r.text("passwords_dir")
-	if declared := root.At(declaredInFile); !declared.IsNull() && declared.Kind == yamltree.Map {
+	if declared := root.At(declaredInFile); declared.IsMap() {
 		c.Dynamic = string(declared.JSON())
 	}
 	switch {

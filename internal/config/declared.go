@@ -55,7 +55,7 @@ func declare(t, values *yamltree.Node) (changed bool) {
 			continue
 		}
 		changed = true
-		if value.Kind != yamltree.Map || current.IsNull() { // an empty mapping erases nothing
+		if !value.IsMap() || current.IsNull() { // an empty mapping erases nothing
 			putPath(t, path, value)
 		}
 	}
@@ -89,7 +89,7 @@ func hasPath(paths [][]string, path []string) bool {
 func samePrinted(a, b *yamltree.Node) bool { return !a.IsNull() && a.PyString() == b.PyString() }
 
 func copyOfMapping(t *yamltree.Node) *yamltree.Node {
-	if t.IsNull() || t.Kind != yamltree.Map {
+	if !t.IsMap() {
 		return yamltree.NewMap(yamltree.Pos{})
 	}
 	return t.Clone()
@@ -129,7 +129,7 @@ func firstDynamic(root *yamltree.Node) *yamltree.Node {
 		first = copyOfMapping(first)
 		declare(first, declared)
 	}
-	if first.IsNull() || first.Kind != yamltree.Map {
+	if !first.IsMap() {
 		return nil
 	}
 	return first
@@ -142,7 +142,7 @@ func checkDeclared(root *yamltree.Node) (problems []Problem) {
 	if declared.IsNull() {
 		return nil
 	}
-	if declared.Kind != yamltree.Map {
+	if !declared.IsMap() {
 		return []Problem{problemAt(declared.Pos, Error, declaredInFile, "is "+declared.Kind.String()+", not a mapping",
 			"write `key: value` lines below it")}
 	}

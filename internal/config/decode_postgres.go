@@ -66,7 +66,7 @@ func decodePostgres(t *yamltree.Node) Postgres {
 	p.Superuser = decodeCredentials(auth.Get("superuser"))
 	p.Replication = decodeCredentials(auth.Get("replication"))
 	p.Rewind, p.HasRewind = p.Superuser, false
-	if rewind := auth.Get("rewind"); rewind != nil && rewind.Kind == yamltree.Map {
+	if rewind := auth.Get("rewind"); rewind.IsMap() {
 		p.Rewind, p.HasRewind = decodeCredentials(rewind), true
 	}
 	return p
@@ -134,7 +134,7 @@ func decodeCredentials(t *yamltree.Node) Credentials {
 // settingsOf reads a mapping of scalars; nulls and nested values are left out, and so is
 // primary_conninfo, which is always the agent's own and may hold a password.
 func settingsOf(t *yamltree.Node) map[string]string {
-	if t == nil || t.Kind != yamltree.Map {
+	if !t.IsMap() {
 		return nil
 	}
 	m := make(map[string]string, len(t.Keys))

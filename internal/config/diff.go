@@ -25,7 +25,7 @@ func Diff(old, updated *Config) []Change {
 }
 
 func diffTrees(path string, a, b *yamltree.Node, changes *[]Change) {
-	aMap, bMap := a != nil && a.Kind == yamltree.Map, b != nil && b.Kind == yamltree.Map
+	aMap, bMap := a.IsMap(), b.IsMap()
 	if !aMap && !bMap {
 		if a.PyString() != b.PyString() || a.IsNull() != b.IsNull() {
 			*changes = append(*changes, Change{Path: path, NeedsRestart: needsRestart(path)})

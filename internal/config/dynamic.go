@@ -149,11 +149,9 @@ func checkFailsafe(t *yamltree.Node, prefix string) []Problem {
 	if !d.FailsafeMode || d.TTL >= failsafeTTL {
 		return nil
 	}
-	p := problemAt(mode.Position(), Error, prefix+"failsafe_mode",
+	return []Problem{problemWith(mode, Error, prefix+"failsafe_mode",
 		fmt.Sprintf("needs a ttl of at least %v, and ttl is %v: the members could not be asked in time", failsafeTTL, d.TTL),
-		"raise ttl, or set failsafe_mode to false")
-	p.Value = mode.Display()
-	return []Problem{p}
+		"raise ttl, or set failsafe_mode to false")}
 }
 
 func decodeDynamic(t *yamltree.Node) Dynamic {

@@ -75,7 +75,7 @@ func FromEnvironment(environ []string) json.RawMessage {
 func setPath(t *yamltree.Node, path []string, val *yamltree.Node) {
 	for _, name := range path[:len(path)-1] {
 		next := t.Get(name)
-		if next == nil || next.Kind != yamltree.Map {
+		if !next.IsMap() {
 			next = yamltree.NewMap(val.Pos)
 			t.Set(name, val.Pos, next)
 		}

@@ -81,7 +81,7 @@ func Explain(path string, environ []string, shared json.RawMessage, key string) 
 	if !strings.HasPrefix(top.Place, envPrefix) {
 		top = Layer{Name: "variable"}
 	}
-	if first := file.root.At("bootstrap.dcs"); !s.local && !fromFile.given && first != nil && first.Kind == yamltree.Map {
+	if first := file.root.At("bootstrap.dcs"); !s.local && !fromFile.given && first.IsMap() {
 		if fromFile = s.layer("file", s.in(normalizeDynamic(first))); fromFile.given {
 			fromFile.Note = "only the first value of a new cluster"
 		}
@@ -157,7 +157,7 @@ func findSetting(path string) (setting, error) {
 // lookUp finds the row of a tree's only value.
 func lookUp(x *keyIndex, t *yamltree.Node) (key, bool) {
 	path, row, ok := "", key{}, false
-	for t.Kind == yamltree.Map && len(t.Keys) == 1 {
+	for t.IsMap() && len(t.Keys) == 1 {
 		if row, ok = x.find(path, t.Keys[0].Key); !ok {
 			return key{}, false
 		}

@@ -40,10 +40,8 @@ func checkSyncMode(t *yamltree.Node, prefix string) []Problem {
 	if _, ok := readBool(mode); ok || strings.EqualFold(mode.Text, "quorum") {
 		return nil
 	}
-	p := problemAt(mode.Pos, Error, prefix+"synchronous_mode",
-		"is not a valid mode: commits would wait for no standby", "set it to on, quorum or off")
-	p.Value = mode.Display()
-	return []Problem{p}
+	return []Problem{problemWith(mode, Error, prefix+"synchronous_mode",
+		"is not a valid mode: commits would wait for no standby", "set it to on, quorum or off")}
 }
 
 // takeoverAfter returns 0 if a standby must wait for the lease to expire.

@@ -82,10 +82,8 @@ func (c *Config) anchored() (*Config, error) {
 			return nil, fmt.Errorf("%s %s: %w", path, t.Text, err)
 		}
 		setPath(root, strings.Split(path, "."), yamltree.NewString(dir, t.Pos))
-		p := problemAt(t.Pos, Warning, path,
-			"is a relative path, which depends on where the agent is started: "+dir, "write an absolute path")
-		p.Value = t.Display()
-		problems = append(problems, p)
+		problems = append(problems, problemWith(t, Warning, path,
+			"is a relative path, which depends on where the agent is started: "+dir, "write an absolute path"))
 	}
 	out := decodeConfig(c.Source, root, "")
 	if str(root.At("regent.run_dir"), "") == "" {
@@ -104,7 +102,7 @@ func Parse(source string, text []byte) (*Config, error) {
 	if root.IsNull() {
 		return nil, fmt.Errorf("%s: %w", source, ErrEmpty)
 	}
-	if root.Kind != yamltree.Map {
+	if !root.IsMap() {
 		return nil, Problems{notMapping(root)}
 	}
 	return finish(source, root, problems), nil
@@ -174,7 +172,7 @@ func mergeFiles(files []string) (*yamltree.Node, []Problem, error) {
 		case t == nil:
 			fatal = append(fatal, found...)
 		case t.IsNull():
-		case t.Kind != yamltree.Map:
+		case !t.IsMap():
 			fatal = append(fatal, notMapping(t))
 		default:
 			problems = append(problems, found...)

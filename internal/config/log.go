@@ -167,7 +167,5 @@ func (v *validator) logger(e yamltree.Entry) {
 	default:
 		return
 	}
-	p := problemAt(e.Value.Pos, severity, path, message, hint)
-	p.Value = e.Value.Display()
-	v.problems = append(v.problems, p)
+	v.problems = append(v.problems, problemWith(e.Value, severity, path, message, hint))
 }

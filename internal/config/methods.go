@@ -38,7 +38,7 @@ func decodeBootstrapMethod(bootstrap *yamltree.Node) pgmgr.Method {
 		return pgmgr.Method{}
 	}
 	m, t := pgmgr.Method{Name: name}, bootstrap.Get(name)
-	if t == nil || t.Kind != yamltree.Map {
+	if !t.IsMap() {
 		return m
 	}
 	m.Command = str(t.Get("command"), "")
@@ -61,7 +61,7 @@ func decodeCopyMethods(pg *yamltree.Node) []pgmgr.Method {
 		switch {
 		case name == builtinCopy:
 			out = append(out, pgmgr.Method{Name: name})
-		case t != nil && t.Kind == yamltree.Map && len(t.Keys) > 0:
+		case t.IsMap() && len(t.Keys) > 0:
 			m := pgmgr.Method{
 				Name: name, Command: str(t.Get("command"), name),
 				NoParams: boolean(t.Get("no_params"), false), KeepData: boolean(t.Get("keep_data"), false),
@@ -125,7 +125,7 @@ func (v *validator) methods() {
 				"write `"+m.Name+":` with `command:` below bootstrap, or remove the key")
 		}
 		v.commandLine("bootstrap."+m.Name+".command", m.Command)
-		if t := v.root.At("bootstrap." + m.Name + ".recovery_conf"); !t.IsNull() && t.Kind != yamltree.Map {
+		if t := v.root.At("bootstrap." + m.Name + ".recovery_conf"); !t.IsNull() && !t.IsMap() {
 			v.add(Warning, "bootstrap."+m.Name+".recovery_conf", "is "+t.Kind.String()+", not a mapping",
 				"write `restore_command:` and the like below it")
 		}
@@ -140,7 +140,7 @@ func (v *validator) methods() {
 			continue
 		case t.IsNull() && !v.root.At("bootstrap.dcs."+path).IsNull():
 			continue
-		case t.IsNull() || t.Kind != yamltree.Map || len(t.Keys) == 0:
+		case !t.IsMap() || len(t.Keys) == 0:
 			v.add(Warning, "postgresql.create_replica_methods", "names "+name+", which has no section and is left out",
 				"write `"+name+":` with `command:` below postgresql, or remove it from the list")
 			continue
@@ -164,14 +164,14 @@ func (v *validator) users() {
 	if users.IsNull() {
 		return
 	}
-	if users.Kind != yamltree.Map {
+	if !users.IsMap() {
 		v.add(Warning, "bootstrap.users", "is "+users.Kind.String()+", not a mapping",
 			"write each user's name as a key, with password and options below it")
 		return
 	}
 	for _, e := range users.Keys {
 		path := "bootstrap.users." + e.Key
-		if !e.Value.IsNull() && e.Value.Kind != yamltree.Map {
+		if !e.Value.IsNull() && !e.Value.IsMap() {
 			v.append(problemAt(e.Pos, Warning, path, "is "+e.Value.Kind.String()+", not a mapping",
 				"write `password:` and `options:` below it"))
 			continue

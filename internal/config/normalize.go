@@ -32,7 +32,7 @@ func rename(t *yamltree.Node, old, name string, keepNew bool) {
 // is written to the store as it is.
 func normalizeLocal(t *yamltree.Node) *yamltree.Node {
 	t = t.Clone()
-	if pg := t.Get("postgresql"); pg != nil && pg.Kind == yamltree.Map {
+	if pg := t.Get("postgresql"); pg.IsMap() {
 		if t.Get("name") == nil && pg.Get("name").IsScalar() {
 			t.Set("name", pg.KeyPos("name"), pg.Get("name"))
 			t.SetWrittenAs("name", "postgresql.name")
@@ -49,7 +49,7 @@ func normalizeLocal(t *yamltree.Node) *yamltree.Node {
 		rename(t.Get(section), "discovery_srv", "srv", true)
 		rename(t.Get(section), "srv_domain", "srv", true)
 	}
-	if zk := t.Get("zookeeper"); zk != nil && zk.Kind == yamltree.Map && zk.Get("exhibitor") != nil && t.Get("exhibitor") == nil {
+	if zk := t.Get("zookeeper"); zk.IsMap() && zk.Get("exhibitor") != nil && t.Get("exhibitor") == nil {
 		t.Set("exhibitor", zk.KeyPos("exhibitor"), zk.Get("exhibitor"))
 		zk.Remove("exhibitor")
 	}
@@ -65,7 +65,7 @@ func liftCredentials(pg *yamltree.Node) {
 	auth := yamltree.NewMap(pg.Pos)
 	for _, r := range []struct{ old, name string }{{"superuser", "superuser"}, {"replication", "replication"}, {"pg_rewind", "rewind"}} {
 		v := pg.Get(r.old)
-		if v == nil || v.Kind != yamltree.Map {
+		if !v.IsMap() {
 			continue
 		}
 		auth.Set(r.name, pg.KeyPos(r.old), v)
@@ -83,7 +83,7 @@ func liftCredentials(pg *yamltree.Node) {
 
 // splitAuth turns `auth: user:password` into an authentication section.
 func splitAuth(section *yamltree.Node) {
-	if section == nil || section.Kind != yamltree.Map || !section.Get("auth").IsScalar() || section.Get("authentication") != nil {
+	if !section.IsMap() || !section.Get("auth").IsScalar() || section.Get("authentication") != nil {
 		return
 	}
 	auth := section.Get("auth")

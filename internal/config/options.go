@@ -13,7 +13,7 @@ func readOptions(t *yamltree.Node) (options []pgmgr.Option, ok bool) {
 	switch {
 	case t.IsNull():
 		return nil, true
-	case t.Kind == yamltree.Map:
+	case t.IsMap():
 		for _, e := range t.Keys {
 			if !e.Value.IsNull() && !e.Value.IsScalar() {
 				return nil, false
@@ -34,7 +34,7 @@ func readOptions(t *yamltree.Node) (options []pgmgr.Option, ok bool) {
 			case item.IsScalar() && item.Kind != yamltree.Bool:
 				name, value, _ := strings.Cut(strings.TrimPrefix(item.Text, "--"), "=")
 				options = append(options, pgmgr.Option{Name: name, Value: value})
-			case item.Kind == yamltree.Map && len(item.Keys) == 1 && item.Keys[0].Value.IsScalar():
+			case item.IsMap() && len(item.Keys) == 1 && item.Keys[0].Value.IsScalar():
 				e := item.Keys[0]
 				options = append(options, pgmgr.Option{Name: e.Key, Value: unquote(e.Value.Text)})
 			default:

@@ -19,7 +19,7 @@ func parseMapping(text []byte) (*yamltree.Node, error) {
 		return nil, fmt.Errorf("the JSON ends too early: %w", err)
 	case err != nil:
 		return nil, fmt.Errorf("no JSON: %w", err)
-	case t.Kind != yamltree.Map:
+	case !t.IsMap():
 		return nil, ErrNotMapping
 	}
 	return t, nil
@@ -39,9 +39,9 @@ func patchTree(base, over *yamltree.Node) (changed bool) {
 		case old == nil:
 			base.Set(e.Key, e.Pos, e.Value.Clone())
 			changed = true
-		case e.Value.Kind == yamltree.Map && old.Kind == yamltree.Map:
+		case e.Value.IsMap() && old.IsMap():
 			changed = patchTree(old, e.Value) || changed
-		case e.Value.Kind == yamltree.Map, old.PyString() != e.Value.PyString():
+		case e.Value.IsMap(), old.PyString() != e.Value.PyString():
 			base.Set(e.Key, e.Pos, e.Value.Clone())
 			changed = true
 		}
@@ -56,7 +56,7 @@ func ToJSON(source string, yaml []byte) (json.RawMessage, error) {
 	if t == nil {
 		return nil, Problems(problems)
 	}
-	if t.Kind != yamltree.Map {
+	if !t.IsMap() {
 		return nil, fmt.Errorf("read %s: %w", source, ErrNotMapping)
 	}
 	return t.JSON(), nil

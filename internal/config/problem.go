@@ -144,3 +144,10 @@ const (
 	exposed   // see Unsafe
 	unusable  // see Unusable
 )
+
+// problemWith is problemAt for a problem that shows the value.
+func problemWith(value *yamltree.Node, sev Severity, path, message, hint string) Problem {
+	p := problemAt(value.Position(), sev, path, message, hint)
+	p.Value = value.Display()
+	return p
+}

@@ -107,7 +107,7 @@ func scriptLoad(d *datadriven.TestData, input string) string {
 
 func scriptEnv(variables, file string) string {
 	root, _ := parseYAML("patroni.yml", []byte(file))
-	if root == nil || root.Kind != yamltree.Map {
+	if !root.IsMap() {
 		root = yamltree.NewMap(yamltree.Pos{})
 	}
 	vars := map[string]string{}

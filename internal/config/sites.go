@@ -60,8 +60,6 @@ func checkCrossSite(t *yamltree.Node, prefix string) []Problem {
 	if _, ok := readEnum(row, value); ok {
 		return nil
 	}
-	p := problemAt(value.Pos, Error, prefix+path,
-		"is invalid: the synchronous standbys could be in any site", "use one of: "+strings.Join(row.enum, ", "))
-	p.Value = value.Display()
-	return []Problem{p}
+	return []Problem{problemWith(value, Error, prefix+path,
+		"is invalid: the synchronous standbys could be in any site", "use one of: "+strings.Join(row.enum, ", "))}
 }

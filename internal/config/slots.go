@@ -38,7 +38,7 @@ func (d Dynamic) PermanentSlots() (slots []events.PermanentSlot, unclear []event
 	if all.IsNull() || !d.UseSlots {
 		return nil, nil
 	}
-	if all.Kind != yamltree.Map && hasContent(all) {
+	if !all.IsMap() && hasContent(all) {
 		return nil, []events.SlotMatch{{}}
 	}
 	cluster := "primary"
@@ -67,7 +67,7 @@ func readSlot(e yamltree.Entry, path string) (slot events.PermanentSlot, only st
 	if !slotName.MatchString(e.Key) {
 		return refuse(e.Pos, "", "is not a valid slot name", "use up to 63 lower-case letters, digits and underscores")
 	}
-	if !e.Value.IsNull() && e.Value.Kind != yamltree.Map && hasContent(e.Value) {
+	if !e.Value.IsNull() && !e.Value.IsMap() && hasContent(e.Value) {
 		return refuse(e.Pos, "", "is "+e.Value.Kind.String()+", not a mapping",
 			"write type: physical, or type: logical with database and plugin")
 	}
@@ -108,7 +108,7 @@ func checkSlots(t *yamltree.Node, prefix string) (problems []Problem) {
 	if all.IsNull() || !hasContent(all) {
 		return nil
 	}
-	if all.Kind != yamltree.Map {
+	if !all.IsMap() {
 		p := problemAt(all.Position(), Warning, prefix+"slots", "is "+all.Kind.String()+", not a mapping, so no slot is kept or dropped",
 			"write each slot's name, and below it type, database and plugin")
 		p.kind = unwritable

@@ -105,9 +105,7 @@ var (
 )
 
 func standbyError(section *yamltree.Node, prefix, name, message, hint string) []Problem {
-	p := problemAt(section.Get(name).Position(), Error, prefix+"standby_cluster."+name, message, hint)
-	p.Value = section.Get(name).Display()
-	return []Problem{p}
+	return []Problem{problemWith(section.Get(name), Error, prefix+"standby_cluster."+name, message, hint)}
 }
 
 // readRemote pairs hosts with ports, as libpq does.
@@ -140,7 +138,7 @@ func readRemote(t *yamltree.Node, prefix string) (events.Upstream, []Problem) {
 // checkStandby refuses what PostgreSQL would not start with, and warns of a section that leaves the cluster writable.
 func checkStandby(shared *yamltree.Node, prefix string) []Problem {
 	t := shared.Get("standby_cluster")
-	if t == nil || t.Kind != yamltree.Map || len(t.Keys) == 0 {
+	if !t.IsMap() || len(t.Keys) == 0 {
 		return nil
 	}
 	if !followsRemote(shared) {

@@ -75,7 +75,7 @@ func decodeKubernetes(t *yamltree.Node, topNamespace string) Kubernetes {
 	if ports := t.Get("ports"); !ports.IsNull() {
 		for _, p := range ports.List {
 			port := ServicePort{Name: str(p.Get("name"), ""), Protocol: str(p.Get("protocol"), "")}
-			if p.Kind == yamltree.Map {
+			if p.IsMap() {
 				port.Port, _ = strconv.Atoi(str(p.Get("port"), "5432"))
 			}
 			k.Ports = append(k.Ports, port)

@@ -3,8 +3,6 @@ package config
 import (
 	"slices"
 	"strings"
-
-	"github.com/pgregent/regent/internal/config/yamltree"
 )
 
 // targetPath is the section of the store that the cluster is to be moved to.
@@ -14,7 +12,7 @@ const targetPath = "regent.dcs_target"
 // target.
 func (c *Config) Target() (*Config, bool) {
 	t := c.root.At(targetPath)
-	if t == nil || t.Kind != yamltree.Map || len(t.Keys) == 0 {
+	if !t.IsMap() || len(t.Keys) == 0 {
 		return nil, false
 	}
 	root := c.root.Clone()

@@ -35,7 +35,7 @@ func Validate(c *Config, s Support) []Problem {
 	v.append(local.problems...)
 	v.required()
 	v.append(checkCitus(c.root)...)
-	if dcs := c.root.At("bootstrap.dcs"); dcs != nil && dcs.Kind == yamltree.Map {
+	if dcs := c.root.At("bootstrap.dcs"); dcs.IsMap() {
 		v.append(checkDynamic(normalizeDynamic(dcs), "bootstrap.dcs.")...)
 		v.timings()
 	} else if !dcs.IsNull() {

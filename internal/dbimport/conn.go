@@ -96,18 +96,8 @@ func (c *conn) close() {
 
 // rows sends the statements as one transaction, unless one is open, and returns the rows of all.
 func (c *conn) rows(ctx context.Context, sql string) (rows [][]string, err error) {
-	results, err := c.pg.Exec(ctx, sql).ReadAll()
-	if err != nil {
+	if rows, err = pgclient.Rows(ctx, c.pg, sql); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.where, err)
-	}
-	for _, r := range results {
-		for _, values := range r.Rows {
-			row := make([]string, len(values))
-			for i, v := range values {
-				row[i] = string(v)
-			}
-			rows = append(rows, row)
-		}
 	}
 	return rows, nil
 }

@@ -267,7 +267,7 @@ func (s *Server) mergeConfig(ctx context.Context, body []byte) *reply {
 	if refusal := s.checkConfig(current.Raw, next); refusal != nil {
 		return refusal
 	}
-	err = s.commitConfig(ctx, next, dcs.Guard{Key: dcs.KeyConfig, Absent: current.Version == 0, Version: current.Version})
+	err = s.commitConfig(ctx, next, dcs.Unchanged(dcs.KeyConfig, current.Version))
 	switch {
 	case err == nil:
 		return s.configReply(next)

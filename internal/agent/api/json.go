@@ -102,33 +102,13 @@ var errNoMapping = errors.New("the body is not a JSON mapping")
 // readFields reads one JSON mapping and nothing after it. Of a repeated key the last
 // value counts.
 func readFields(body []byte) (fields, error) {
-	dec := json.NewDecoder(bytes.NewReader(body))
-	if open, err := dec.Token(); err != nil || open != json.Delim('{') {
+	v, err := pyjson.Parse(body)
+	if err != nil || !v.IsObject() {
 		return nil, errNoMapping
 	}
 	var out fields
-	places := map[string]int{}
-	for dec.More() {
-		key, err := dec.Token()
-		if err != nil {
-			return nil, fmt.Errorf("read the body: %w", err)
-		}
-		var value json.RawMessage
-		if err := dec.Decode(&value); err != nil {
-			return nil, fmt.Errorf("read the body: %w", err)
-		}
-		name := fmt.Sprint(key)
-		if at, repeated := places[name]; repeated {
-			out[at].value = value
-			continue
-		}
-		places[name], out = len(out), append(out, field{key: name, value: value})
-	}
-	if _, err := dec.Token(); err != nil {
-		return nil, fmt.Errorf("read the body: %w", err)
-	}
-	if dec.More() {
-		return nil, errNoMapping
+	for i, item := range v.Items() {
+		out = append(out, field{v.Keys()[i], item.Compact()})
 	}
 	return out, nil
 }

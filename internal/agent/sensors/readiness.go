@@ -17,7 +17,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// The code below regularly checks that this member could become the primary and be followed, so that problems are
+// Readiness regularly checks that this member could become the primary and be followed, so that problems are
 // found before a failover. It decides when to check, and what is certain enough to report. Package pgmgr makes the
 // checks. They change nothing, and no decision of the agent depends on them.
 

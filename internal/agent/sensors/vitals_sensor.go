@@ -13,7 +13,7 @@ import (
 	"github.com/pgregent/regent/pgmgr"
 )
 
-// The code below answers one question for the state machine and the health checks alike: does the running server work?
+// Vitals answers one question for the state machine and the health checks alike: does the running server work?
 //
 // Four probes fill one record: a query, a look at the postmaster's process, a login, and a write to each volume. The first two
 // are made for health checks, and the last three at each tick. Every change of the verdict is an event, and so is in the journal.

@@ -29,7 +29,7 @@ func Transaction(s *fsm.State, status []byte, action fsm.Action) (dcs.Txn, error
 		return guarded(remove(dcs.KeyLeader), w.holdsLock("", act.Version)), nil
 	case fsm.HandOver:
 		return dcs.Txn{
-			Guards: []dcs.Guard{w.holdsLock(act.Lease, act.Version), unchanged(dcs.KeyConfig, act.Config)},
+			Guards: []dcs.Guard{w.holdsLock(act.Lease, act.Version), dcs.Unchanged(dcs.KeyConfig, act.Config)},
 			Writes: append(w.statusWrites(dcs.StatusData{Optime: act.Optime}), leaderKey(act.To, act.ToLease)),
 		}, nil
 	case fsm.PublishMember:
@@ -61,7 +61,7 @@ func Transaction(s *fsm.State, status []byte, action fsm.Action) (dcs.Txn, error
 	case fsm.ClaimMove:
 		return w.markMigration(action, act.Config, w.holdsLock(act.Lease, 0))
 	case fsm.SwitchStore:
-		return w.markMigration(action, act.Config, w.holdsLock(act.Lease, 0), unchanged(dcs.KeySync, act.Sync))
+		return w.markMigration(action, act.Config, w.holdsLock(act.Lease, 0), dcs.Unchanged(dcs.KeySync, act.Sync))
 	case fsm.WithdrawMove:
 		return w.markMigration(action, act.Config, absent(dcs.KeyLeader))
 	case fsm.SettleMove:
@@ -83,7 +83,7 @@ func guarded(write dcs.Write, guards ...dcs.Guard) dcs.Txn {
 
 // replace is a compare-and-swap of one key.
 func replace(key string, version events.Revision, value []byte) dcs.Txn {
-	return guarded(dcs.Put(key, value), unchanged(key, version))
+	return guarded(dcs.Put(key, value), dcs.Unchanged(key, version))
 }
 
 func remove(key string) dcs.Write { return dcs.Write{Key: key, Delete: true} }
@@ -92,12 +92,7 @@ func leaderKey(leader events.NodeName, lease events.LeaseID) dcs.Write {
 	return dcs.Write{Key: dcs.KeyLeader, Value: []byte(leader), Lease: lease}
 }
 
-// unchanged requires that the key is as it was read. Version 0 means that it was absent.
-func unchanged(key string, version events.Revision) dcs.Guard {
-	return dcs.Guard{Key: key, Absent: version == 0, Version: version}
-}
-
-func absent(key string) dcs.Guard { return unchanged(key, 0) }
+func absent(key string) dcs.Guard { return dcs.Unchanged(key, 0) }
 
 // holdsLock requires that this member has the leader key under the lease. Unless version is 0, the key must also have
 // that version. A request that arrives late then can't act on a lock that the member has taken again since (S33).
@@ -112,7 +107,7 @@ func (w writer) holdsLock(lease events.LeaseID, version events.Revision) dcs.Gua
 // not win if one of them has changed since (S14).
 func (w writer) acquire(act fsm.AcquireLeader) dcs.Txn {
 	t := guarded(leaderKey(w.Self, act.Lease), absent(dcs.KeyLeader),
-		unchanged(dcs.KeySync, act.Sync), unchanged(dcs.KeyConfig, act.Config), unchanged(dcs.KeyFailsafe, act.Failsafe))
+		dcs.Unchanged(dcs.KeySync, act.Sync), dcs.Unchanged(dcs.KeyConfig, act.Config), dcs.Unchanged(dcs.KeyFailsafe, act.Failsafe))
 	return w.withPosition(t, act.Optime, nil)
 }
 
@@ -128,7 +123,7 @@ func (w writer) release(act fsm.ReleaseLeader) dcs.Txn {
 
 // endBootstrapClaim writes or deletes the initialize key, and deletes the record of which member was bootstrapping.
 func endBootstrapClaim(initialize dcs.Write, version events.Revision) dcs.Txn {
-	t := guarded(initialize, unchanged(dcs.KeyInitialize, version))
+	t := guarded(initialize, dcs.Unchanged(dcs.KeyInitialize, version))
 	t.Writes = append(t.Writes, remove(dcs.KeyBootstrap))
 	return t
 }
@@ -140,7 +135,7 @@ func (w writer) writeSync(act fsm.WriteSync) dcs.Txn {
 	if !act.Delete {
 		write = dcs.Put(dcs.KeySync, dcs.EncodeSyncKey(act.Key(w.Self)))
 	}
-	t := guarded(write, w.holdsLock(act.Lease, 0), unchanged(dcs.KeySync, act.Version))
+	t := guarded(write, w.holdsLock(act.Lease, 0), dcs.Unchanged(dcs.KeySync, act.Version))
 	if act.Term.Term != 0 {
 		t = dcs.BeginTerm(t, act.Term.Term, act.Term.Version)
 	}
@@ -157,7 +152,7 @@ func (w writer) writeFailsafe(act fsm.WriteFailsafe) dcs.Txn {
 		}
 		write = dcs.Put(dcs.KeyFailsafe, dcs.EncodeFailsafe(urls))
 	}
-	return guarded(write, w.holdsLock(act.Lease, 0), unchanged(dcs.KeyFailsafe, act.Version))
+	return guarded(write, w.holdsLock(act.Lease, 0), dcs.Unchanged(dcs.KeyFailsafe, act.Version))
 }
 
 // writeStatus sets all of Regent's fields in the status key. An empty list removes its field; nil would keep it.
@@ -167,7 +162,7 @@ func (w writer) writeStatus(act fsm.WriteStatus) dcs.Txn {
 		SyncData: append([]events.SyncData{}, act.SyncData...), SlotLosses: append([]events.SlotLoss{}, act.SlotLosses...),
 	})}
 	if act.Version != 0 {
-		t.Guards = append(t.Guards, unchanged(dcs.KeyStatus, act.Version))
+		t.Guards = append(t.Guards, dcs.Unchanged(dcs.KeyStatus, act.Version))
 	}
 	return t
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/jcmturner/gokrb5/v8/types"
 )
 
-// The code below logs in to PostgreSQL by GSSAPI, with the credentials that libpq would use. It does not encrypt the session.
+// A login by GSSAPI uses the credentials that libpq would use. It does not encrypt the session.
 
 // kerberosProvider returns what pgconn.RegisterGSSProvider takes. Its logins share their tickets.
 func kerberosProvider() pgconn.NewGSSFunc {

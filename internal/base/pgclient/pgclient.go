@@ -135,3 +135,21 @@ func ConnectPastLimit(ctx context.Context, cfg *pgconn.Config) (*pgconn.PgConn, 
 	}
 	return conn, err
 }
+
+// Rows sends the statements as one message, and returns the rows of all as text. NULL is empty.
+func Rows(ctx context.Context, conn *pgconn.PgConn, sql string) (rows [][]string, err error) {
+	results, err := conn.Exec(ctx, sql).ReadAll()
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range results {
+		for _, values := range r.Rows {
+			row := make([]string, len(values))
+			for i, v := range values {
+				row[i] = string(v)
+			}
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
+}

@@ -94,3 +94,8 @@ func (u *UsageError) Error() string { return u.Text }
 func Usage(cmd *cobra.Command, format string, args ...any) error {
 	return &UsageError{Cmd: cmd, Text: fmt.Sprintf(format, args...)}
 }
+
+// FormatFlag adds --format and -f, whose value is one of the formats.
+func FormatFlag(cmd *cobra.Command, format *string, help string, formats ...string) {
+	cmd.Flags().VarP(NewChoice(format, "FORMAT", formats), "format", "f", help)
+}

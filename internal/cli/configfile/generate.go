@@ -134,8 +134,10 @@ func readRunning(ctx context.Context, a *session.App, d *draft, dsn string) erro
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }() // it was only read
 	ctx, cancel := context.WithTimeout(ctx, stores.OpenTimeout)
 	defer cancel()
-	if err := d.readServer(ctx, conn); err != nil {
+	if err := d.readServer(ctx, conn); errors.As(err, new(session.Failure)) {
 		return err
+	} else if err != nil {
+		return fmt.Errorf("ask PostgreSQL: %w", err)
 	}
 	d.superuser, d.superPassword, d.bySocket = cfg.User, cfg.Password, conn.Conn().RemoteAddr().Network() == "unix"
 	return nil

@@ -2,7 +2,6 @@ package configfile
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"path/filepath"
 	"regexp"
@@ -11,39 +10,22 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/base/pyjson"
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 )
 
-// rows asks for rows of text.
-func rows(ctx context.Context, conn *pgconn.PgConn, query string) ([][]string, error) {
-	results, err := conn.Exec(ctx, query).ReadAll()
-	if err != nil {
-		return nil, fmt.Errorf("ask PostgreSQL: %w", err)
-	}
-	var out [][]string
-	for _, r := range results {
-		for _, row := range r.Rows {
-			cells := make([]string, len(row))
-			for i, cell := range row {
-				cells[i] = string(cell)
-			}
-			out = append(out, cells)
-		}
-	}
-	return out, nil
-}
-
 func (d *draft) readServer(ctx context.Context, conn *pgconn.PgConn) error {
-	got, err := rows(ctx, conn, `SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user`)
+	got, err := pgclient.Rows(ctx, conn, `SELECT rolsuper FROM pg_catalog.pg_roles WHERE rolname = current_user`)
 	if err != nil {
 		return err
 	}
 	if len(got) != 1 || got[0][0] != "t" {
 		return session.Fail("The user of the connection must be a superuser: only that one sees all settings")
 	}
-	got, err = rows(ctx, conn, `SELECT current_setting('data_directory'), current_setting('config_file'), current_setting('listen_addresses'),
+	got, err = pgclient.Rows(ctx, conn,
+		`SELECT current_setting('data_directory'), current_setting('config_file'), current_setting('listen_addresses'),
 		current_setting('port'), current_setting('cluster_name'),
 		(SELECT setting FROM pg_catalog.pg_config WHERE name = 'BINDIR'), pg_catalog.pg_is_in_recovery()`)
 	if err != nil {
@@ -99,7 +81,7 @@ func (d *draft) takeListen(addresses string) {
 
 // fileLines reads one of the server's files, without comments and empty lines.
 func fileLines(ctx context.Context, conn *pgconn.PgConn, setting string) ([]string, error) {
-	got, err := rows(ctx, conn, "SELECT pg_catalog.pg_read_file(pg_catalog.current_setting('"+setting+"'))")
+	got, err := pgclient.Rows(ctx, conn, "SELECT pg_catalog.pg_read_file(pg_catalog.current_setting('"+setting+"'))")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +104,7 @@ var conninfoUser = regexp.MustCompile(`(?:^| )user=(?:'((?:[^'\\]|\\.)*)'|(\S+))
 // readReplicationUser uses the role that the standbys stream as. If none is streaming, it names a role that the
 // operator must create. A role that merely has REPLICATION may belong to a logical consumer or a backup tool.
 func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) error {
-	got, err := rows(ctx, conn, `SELECT conninfo FROM pg_catalog.pg_stat_wal_receiver`)
+	got, err := pgclient.Rows(ctx, conn, `SELECT conninfo FROM pg_catalog.pg_stat_wal_receiver`)
 	if err != nil {
 		return err
 	}
@@ -132,7 +114,8 @@ func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) er
 			return nil
 		}
 	}
-	if got, err = rows(ctx, conn, `SELECT usename FROM (`+standbysSQL+`) s GROUP BY 1 ORDER BY pg_catalog.count(*) DESC, 1`); err != nil {
+	if got, err = pgclient.Rows(ctx, conn,
+		`SELECT usename FROM (`+standbysSQL+`) s GROUP BY 1 ORDER BY pg_catalog.count(*) DESC, 1`); err != nil {
 		return err
 	}
 	if users := slices.Concat(got...); len(users) > 0 {
@@ -142,7 +125,7 @@ func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) er
 		}
 		return nil
 	}
-	if got, err = rows(ctx, conn, `SELECT rolname FROM pg_catalog.pg_roles`); err != nil {
+	if got, err = pgclient.Rows(ctx, conn, `SELECT rolname FROM pg_catalog.pg_roles`); err != nil {
 		return err
 	}
 	for slices.Contains(slices.Concat(got...), d.replication) {
@@ -156,7 +139,7 @@ func (d *draft) readReplicationUser(ctx context.Context, conn *pgconn.PgConn) er
 // readSlots declares the primary's slots, so that every later leader has them. A standby's slot is left out: as a member it
 // gets another, and a permanent slot that nobody reads would retain WAL on all members.
 func (d *draft) readSlots(ctx context.Context, conn *pgconn.PgConn) error {
-	got, err := rows(ctx, conn, `SELECT slot_name, slot_type, database, plugin, active, s.host, pg_catalog.to_jsonb(r)->>'wal_status'
+	got, err := pgclient.Rows(ctx, conn, `SELECT slot_name, slot_type, database, plugin, active, s.host, pg_catalog.to_jsonb(r)->>'wal_status'
 		FROM pg_catalog.pg_replication_slots r LEFT JOIN (`+standbysSQL+`) s ON s.pid = r.active_pid WHERE NOT temporary ORDER BY 1`)
 	if err != nil {
 		return err
@@ -199,7 +182,7 @@ var ofThisHost = regexp.MustCompile(
 
 // readSettings reads the parameters that are set explicitly, except those that the agent sets itself.
 func (d *draft) readSettings(ctx context.Context, conn *pgconn.PgConn, standby bool) error {
-	got, err := rows(ctx, conn, settingsSQL)
+	got, err := pgclient.Rows(ctx, conn, settingsSQL)
 	if err != nil {
 		return err
 	}

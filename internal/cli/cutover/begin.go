@@ -80,8 +80,8 @@ func runChange(ctx context.Context, s *session.Session, c session.Cluster, o opt
 	case o.open:
 		return openChange(ctx, s, c)
 	case o.discard, now.Short() && !o.resume && !o.check && o.want.Hold == now.Hold && reflect.DeepEqual(o.want.Restore, now.Restore):
-		err := agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
-			return r.PassGap(o.discard, s.App.Env.Now())
+		err := editRecord(ctx, s, c, func(r *cutover.Record) error {
+			return r.PassGap(o.discard, s.Env.Now())
 		})
 		if err != nil {
 			return decided(kind, err)
@@ -91,7 +91,7 @@ func runChange(ctx context.Context, s *session.Session, c session.Cluster, o opt
 		return watchChange(ctx, s, now.Back && now.Failure == "")
 	case now.Open() && kind == cutover.Upgrade && !now.Back && !o.check && now.Upgrade.BinDir == o.want.Upgrade.BinDir &&
 		(now.Hold || !o.want.Hold):
-		s.App.Println("This upgrade has begun already.")
+		s.Println("This upgrade has begun already.")
 		return watchChange(ctx, s, false)
 	case now.Open():
 		return session.Fail("A %s has begun already: give --resume, --revert or --finish", kind)
@@ -173,19 +173,16 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 		return err
 	}
 	drawn := session.DrawHex(3)
-	p.To.ID = s.App.Env.Now().UTC().Format("20060102-") + drawn
-	update := func(ctx context.Context, edit func(*cutover.Record, dcs.View, *dcs.Txn) error) error {
-		return agents.Update(ctx, s.Store, c.Record.Serial, edit)
-	}
+	p.To.ID = s.Env.Now().UTC().Format("20060102-") + drawn
 	defer func() { // a leftover proposal would only be checked, never carried out
-		_ = update(context.WithoutCancel(ctx), func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
+		_ = editRecord(context.WithoutCancel(ctx), s, c, func(r *cutover.Record) error {
 			if r.Proposed != nil && r.Proposed.To.ID == p.To.ID {
 				r.Proposed = nil
 			}
 			return nil
 		})
 	}()
-	if err := update(ctx, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error { r.Proposed = &p; return nil }); err != nil {
+	if err := editRecord(ctx, s, c, func(r *cutover.Record) error { r.Proposed = &p; return nil }); err != nil {
 		return fmt.Errorf("ask the members to check: %w", err)
 	}
 	if err := checkChange(ctx, s, c, &p); err != nil {
@@ -195,7 +192,7 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 		return err
 	}
 	if o.check {
-		s.App.Println("All checks have passed. Nothing was changed.")
+		s.Println("All checks have passed. Nothing was changed.")
 		return nil
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to stop cluster "+s.Name+" for this?"); err != nil {
@@ -210,13 +207,13 @@ func beginChange(ctx context.Context, s *session.Session, c session.Cluster, o o
 	if err := prepareStop(ctx, s, c, &p); err != nil {
 		return err
 	}
-	return decided(p.Kind, update(ctx, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
+	return decided(p.Kind, agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, v dcs.View, t *dcs.Txn) error {
 		now, err := assignRoles(session.ReadCluster(s.Name, v), o)
 		changed := now.Last != p.Last || now.Former != p.Former || now.From.System != p.From.System || !slices.Equal(now.Members, p.Members)
 		if err == nil && changed {
 			err = session.Fail("The leader or the members have changed since the checks. Nothing was changed: run the command again")
 		}
-		r.Begin(p, s.App.Env.Now())
+		r.Begin(p, s.Env.Now())
 		agents.Bar(v, t)
 		if p.Kind == cutover.Restore && len(unguarded(c)) > 0 {
 			return errors.Join(err, checkTimelines(t))
@@ -237,5 +234,10 @@ func confirmChange(ctx context.Context, s *session.Session, o options, question 
 	if o.force {
 		return nil
 	}
-	return s.App.Insist(ctx, question, "Aborted "+string(o.want.Kind))
+	return s.Insist(ctx, question, "Aborted "+string(o.want.Kind))
+}
+
+// editRecord changes only the record, unless another command has overtaken this one since c was read.
+func editRecord(ctx context.Context, s *session.Session, c session.Cluster, edit func(*cutover.Record) error) error {
+	return agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error { return edit(r) })
 }

@@ -28,8 +28,8 @@ func planRevert(c session.Cluster, named events.NodeName) (primary events.NodeNa
 // revert can't be undone, and without that data the cluster would stay down.
 func confirmOldData(ctx context.Context, s *session.Session, c session.Cluster, named events.NodeName) (session.Cluster, error) {
 	var asked int64
-	err := agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
-		r.LookAgain(s.App.Env.Now())
+	err := editRecord(ctx, s, c, func(r *cutover.Record) error {
+		r.LookAgain(s.Env.Now())
 		asked = r.Serial
 		return nil
 	})
@@ -78,9 +78,9 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 	if why := emptiesUnlogged(ch, primary); why != "" { // any failover does that too, so it needs no --discard-writes
 		lost = strings.Join(append(losses, "the rows of unlogged tables, because "+why), ", and ")
 	}
-	s.App.Printf("Cluster %s stops, and goes back to its data from before the %s. It loses %s.\n", s.Name, ch.Kind, cmp.Or(lost, "nothing"))
+	s.Printf("Cluster %s stops, and goes back to its data from before the %s. It loses %s.\n", s.Name, ch.Kind, cmp.Or(lost, "nothing"))
 	if ch.Held() {
-		s.App.Println("What you have changed as the superuser during the hold stays in the new data.")
+		s.Println("What you have changed as the superuser during the hold stays in the new data.")
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to go back?"); err != nil {
 		return err
@@ -90,7 +90,7 @@ func revertChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		if still, _, err := planRevert(now, named); err != nil || still != primary { // the prompt may have been open for long
 			return cmp.Or(err, session.Fail("%s can't lead any more. Nothing was changed: run the command again", primary))
 		}
-		r.Revert(inCutover(now), primary, o.member != "", s.App.Env.Now())
+		r.Revert(inCutover(now), primary, o.member != "", s.Env.Now())
 		agents.Bar(v, t)
 		return nil
 	})
@@ -115,11 +115,11 @@ func emptiesUnlogged(ch cutover.Change, primary events.NodeName) string {
 func openChange(ctx context.Context, s *session.Session, c session.Cluster) error {
 	kind := c.Record.Change.Kind
 	if ch := c.Record.Change; !ch.Hold && !ch.Back && !ch.Halts() {
-		s.App.Printf("Cluster %s is open already.\n", s.Name)
+		s.Printf("Cluster %s is open already.\n", s.Name)
 		return nil
 	}
-	err := agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
-		return r.Release(s.App.Env.Now())
+	err := editRecord(ctx, s, c, func(r *cutover.Record) error {
+		return r.Release(s.Env.Now())
 	})
 	if err != nil {
 		return decided(kind, err)
@@ -144,13 +144,13 @@ func openChange(ctx context.Context, s *session.Session, c session.Cluster) erro
 		return err
 	}
 	if kind == cutover.Upgrade {
-		s.App.Printf("Cluster %s is open to applications, and WAL is no longer held back.\n", s.Name)
+		s.Printf("Cluster %s is open to applications, and WAL is no longer held back.\n", s.Name)
 		err = awaitArchive(ctx, s)
 	} else {
-		s.App.Printf("Cluster %s is open to applications, and archives WAL again. Make a new backup.\n", s.Name)
+		s.Printf("Cluster %s is open to applications, and archives WAL again. Make a new backup.\n", s.Name)
 	}
 	if slices.ContainsFunc(c.All, lacksWorkers) {
-		s.App.Printf("Subscriptions, schedulers and parallel queries stay off until PostgreSQL is restarted: "+
+		s.Printf("Subscriptions, schedulers and parallel queries stay off until PostgreSQL is restarted: "+
 			"run `regent restart %s --pending`.\n", s.Name)
 	}
 	return err
@@ -176,18 +176,18 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		return refused(err)
 	}
 	if kept := keptData(ch, here); kept != "" {
-		s.App.Printf("This permanently deletes:\n%s", kept)
+		s.Printf("This permanently deletes:\n%s", kept)
 	}
 	upgraded := ch.Kind == cutover.Upgrade && !ch.Back
 	if last := backups.Stored(c.Stored).Good; upgraded && (last.System != ch.To.System || !last.Of(c.ClusterView)) {
-		s.App.Printf("PostgreSQL %d has no backup, unless you have made one since the upgrade. Older backups can't be restored into it.\n",
+		s.Printf("PostgreSQL %d has no backup, unless you have made one since the upgrade. Older backups can't be restored into it.\n",
 			ch.To.Major)
 	}
 	if err := confirmChange(ctx, s, o, "Are you sure you want to finish? You cannot roll back afterwards."); err != nil {
 		return err
 	}
 	err = agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, v dcs.View, _ *dcs.Txn) error {
-		return r.Finish(inCutover(session.ReadCluster(s.Name, v)), here, s.App.Env.Now()) // the prompt may have been open for long
+		return r.Finish(inCutover(session.ReadCluster(s.Name, v)), here, s.Env.Now()) // the prompt may have been open for long
 	})
 	if err != nil {
 		return decided(ch.Kind, err)
@@ -204,7 +204,7 @@ func finishChange(ctx context.Context, s *session.Session, c session.Cluster, o 
 		return all, nil
 	})
 	if err == nil {
-		s.App.Printf("Finished on %s. A member that is down keeps its data until --finish is given again.\n", cutover.Names(here))
+		s.Printf("Finished on %s. A member that is down keeps its data until --finish is given again.\n", cutover.Names(here))
 	}
 	return err
 }

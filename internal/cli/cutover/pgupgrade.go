@@ -78,25 +78,25 @@ func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error
 	}
 	for _, slot := range found.Slots {
 		if !slices.ContainsFunc(p.Members, func(n events.NodeName) bool { return events.SlotName(n) == slot }) {
-			s.App.Printf(
+			s.Printf(
 				"  Note: the standby that uses the slot %s is not connected, and must be reinitialized; a member does that when it returns\n", slot)
 		}
 	}
-	s.App.Printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+
+	s.Printf("Upgrade of cluster %s from PostgreSQL %d to %d:\n  1. All members stop. The outage begins.\n"+
 		"  2. %s runs pg_upgrade (%s, %s), serves again, and runs ANALYZE.\n", s.Name, found.From, found.To, p.Primary, found.Way,
 		events.Size(found.Bytes))
 	planCopies(s, c, p)
-	s.App.Printf("%s", estimateText(found.Estimate, found.Way, commitsNeedStandby(c) && len(p.Standbys()) > 0, p.Reuse))
+	s.Printf("%s", estimateText(found.Estimate, found.Way, commitsNeedStandby(c) && len(p.Standbys()) > 0, p.Reuse))
 	switch {
 	case found.Way != events.TransferLink:
-		s.App.Println("The old data is kept until --finish; --revert goes back to it.")
+		s.Println("The old data is kept until --finish; --revert goes back to it.")
 	case p.Reuse:
-		s.App.Printf("--link uses up the old data of all members but %s, which keeps it until --finish. "+
+		s.Printf("--link uses up the old data of all members but %s, which keeps it until --finish. "+
 			"--revert goes back to that, without the rows of unlogged tables.\n", p.Fallback)
 	case len(p.Members) > 1:
-		s.App.Printf("--link uses up the old data of %s. That of the replicas is kept until --finish; --revert goes back to it.\n", p.Primary)
+		s.Printf("--link uses up the old data of %s. That of the replicas is kept until --finish; --revert goes back to it.\n", p.Primary)
 	default:
-		s.App.Println("--link uses up the old data, and there is no replica: after step 2 there is NO WAY BACK but a backup.")
+		s.Println("--link uses up the old data, and there is no replica: after step 2 there is NO WAY BACK but a backup.")
 	}
 	return nil
 }

@@ -5,11 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/client/session"
-	agents "github.com/pgregent/regent/internal/cutover"
 )
 
 // What pg-upgrade and restore do before the cluster stops: check, say what is going to happen, and prepare.
@@ -20,7 +18,7 @@ const stillEvery = 5 * time.Second
 // checkChange waits for every member's findings, and prints them. A check may take any time, but it must start
 // promptly.
 func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change) error {
-	s.App.Printf("Checking on %s ...\n", cutover.Names(p.Members))
+	s.Printf("Checking on %s ...\n", cutover.Names(p.Members))
 	began, told := time.Now(), time.Now()
 	err := pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		if now := c.Record.Proposed; now == nil || now.To.ID != p.To.ID {
@@ -42,7 +40,7 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 		}
 		if len(busy) > 0 && time.Since(told) >= stillEvery {
 			told = time.Now()
-			s.App.Printf("  still checking on %s (%s)\n", cutover.Names(busy), time.Since(began).Round(time.Second))
+			s.Printf("  still checking on %s (%s)\n", cutover.Names(busy), time.Since(began).Round(time.Second))
 		}
 		return len(busy) == 0, nil
 	})
@@ -65,7 +63,7 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 		}
 	}
 	for _, line := range lines {
-		s.App.Printf("  %s [%s]\n", session.Printable(line), cutover.Names(who[line]))
+		s.Printf("  %s [%s]\n", session.Printable(line), cutover.Names(who[line]))
 	}
 	return err
 }
@@ -80,7 +78,7 @@ func planChange(s *session.Session, c session.Cluster, p *cutover.Change) error 
 		return err
 	}
 	if p.Hold {
-		s.App.Printf("Applications are kept out until `regent %s --open`.\n", p.Kind)
+		s.Printf("Applications are kept out until `regent %s --open`.\n", p.Kind)
 	}
 	return nil
 }
@@ -136,7 +134,7 @@ func prepareStop(ctx context.Context, s *session.Session, c session.Cluster, p *
 }
 
 func amendProposal(ctx context.Context, s *session.Session, c session.Cluster, p *cutover.Change, edit func(*cutover.Change)) error {
-	return agents.Update(ctx, s.Store, c.Record.Serial, func(r *cutover.Record, _ dcs.View, _ *dcs.Txn) error {
+	return editRecord(ctx, s, c, func(r *cutover.Record) error {
 		if r.Proposal() == p.To.ID {
 			edit(r.Proposed)
 		}
@@ -157,7 +155,7 @@ func planCopies(s *session.Session, c session.Cluster, p *cutover.Change) {
 	if p.Reuse {
 		how = "The standbys (" + cutover.Names(others) + ") reuse their relation files, or make a new copy if in doubt"
 	}
-	s.App.Printf("  3. %s. Until the first is done, %s.\n", how, meanwhile)
+	s.Printf("  3. %s. Until the first is done, %s.\n", how, meanwhile)
 }
 
 func commitsNeedStandby(c session.Cluster) bool {

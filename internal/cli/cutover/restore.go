@@ -129,15 +129,15 @@ func planRestore(s *session.Session, c session.Cluster, p *cutover.Change) error
 	} else if r.By != "" {
 		target = r.By + " '" + r.Target + "'"
 	}
-	s.App.Printf("Restore of cluster %s up to %s:\n  1. All members stop. The outage begins.\n"+
+	s.Printf("Restore of cluster %s up to %s:\n  1. All members stop. The outage begins.\n"+
 		"  2. %s restores by the method %s, replays WAL, and serves again.\n", s.Name, target, p.Primary, p.Reports[p.Primary].Findings.Way)
 	planCopies(s, c, p)
 	p.Bytes = p.Reports[p.Primary].Findings.Bytes
 	if away := unguarded(c); len(away) > 0 {
-		s.App.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni either.\n",
+		s.Printf("Down, and still with the current data: %s. check_timeline will be set, so that it can't lead under Patroni either.\n",
 			session.Printable(strings.Join(away, ", ")))
 	}
-	s.App.Println("The cluster loses everything that was written later, and its logical slots. Unlogged tables come back empty. " +
+	s.Println("The cluster loses everything that was written later, and its logical slots. Unlogged tables come back empty. " +
 		"The current data is kept until --finish; --revert goes back to it.")
 	return nil
 }

@@ -144,7 +144,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		return ch.Phase != "" && log.tell(c), log.stuck(ch) // a store that has lost the record gets it back
 	})
 	if err != nil {
-		s.App.Println("The agents continue without this command: --resume watches again, --revert goes back.")
+		s.Println("The agents continue without this command: --resume watches again, --revert goes back.")
 		return err
 	}
 	switch {
@@ -154,25 +154,25 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 			"  To go back to the old data: regent restore --revert\n"+
 			"  To lose all writes after the gap: regent restore --resume --discard-writes", session.Printable(ch.Gap), s.Name)
 	case ch.Back:
-		s.App.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
+		s.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
 		if ch.Served && ch.Kind == cutover.Upgrade {
-			s.App.Println(archiveAdvice(ch))
+			s.Println(archiveAdvice(ch))
 		}
 	case ch.Held():
-		s.App.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
+		s.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
 			s.Name)
 		if ch.Kind == cutover.Upgrade {
-			s.App.Println("Unless archive_command is pgBackRest's, give the new version its own archive before --open: it begins at timeline 1.")
+			s.Println("Unless archive_command is pgBackRest's, give the new version its own archive before --open: it begins at timeline 1.")
 		}
 	case ch.Kind == cutover.Upgrade:
-		s.App.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
+		s.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
 	case ch.Gap != "":
-		s.App.Printf("Cluster %s runs on the restored data, which lacks everything that was written after a gap in the archive.\n", s.Name)
+		s.Printf("Cluster %s runs on the restored data, which lacks everything that was written after a gap in the archive.\n", s.Name)
 	default:
-		s.App.Printf("Cluster %s is restored. Applications can write again. Make a new backup.\n", s.Name)
+		s.Printf("Cluster %s is restored. Applications can write again. Make a new backup.\n", s.Name)
 	}
 	if kept := keptData(ch, ch.Members); kept != "" {
-		s.App.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
+		s.Printf("Retained until `regent %s --finish`:\n%s", ch.Kind, kept)
 	}
 	if !ch.Back {
 		backup.PrintWarning(s.App, ch.Result)
@@ -209,7 +209,7 @@ func awaitArchive(ctx context.Context, s *session.Session) error {
 	return pollUntil(ctx, s, func(c session.Cluster) (bool, error) {
 		ch, who := c.Record.Change, c.Leader.Name
 		if !ch.OwesArchive(who) {
-			s.App.Println(archiveAdvice(ch))
+			s.Println(archiveAdvice(ch))
 			return true, nil
 		}
 		if problem := ch.Reports[who].Problem; problem != "" {

@@ -76,7 +76,7 @@ func doctorCommand(a *session.App) *cobra.Command {
 			return &session.ExitError{Code: report.ExitCode()}
 		}),
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.FormatFlag(cmd, &format, "output format: pretty or json", "pretty", "json")
 	cmd.Flags().StringSliceVar(&skip, "skip", nil, "comma-separated `CHECKS` to leave out")
 	_ = cmd.RegisterFlagCompletionFunc("skip", cobra.FixedCompletions(doctor.Checks(), cobra.ShellCompDirectiveNoFileComp)) // defined above
 	cmdline.TargetFlags(a, cmd)

@@ -32,7 +32,7 @@ func fsmGroup(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	graph.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"mermaid", "dot"}), "format", "f", "drawing language: mermaid or dot")
+	cmdline.FormatFlag(graph, &format, "drawing language: mermaid or dot", "mermaid", "dot")
 	tableFormat := "pretty"
 	list := &cobra.Command{
 		Use:   "table [OPTIONS]",
@@ -47,8 +47,7 @@ func fsmGroup(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	list.Flags().VarP(cmdline.NewChoice(&tableFormat, "FORMAT", []string{"pretty", "markdown"}), "format", "f",
-		"output format: pretty or markdown")
+	cmdline.FormatFlag(list, &tableFormat, "output format: pretty or markdown", "pretty", "markdown")
 	cmd.AddCommand(graph, list)
 	return cmd
 }

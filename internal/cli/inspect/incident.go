@@ -48,8 +48,8 @@ func incidentCommand(a *session.App) *cobra.Command {
 	f.StringVar(&q.since, "since", "24h", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
 	f.StringVar(&q.until, "until", "", "up to this `TIME`; by default now")
 	f.StringArrayVar(&q.dirs, "dir", nil, "also read the journal in this `DIRECTORY`; may be repeated")
-	f.VarP(cmdline.NewChoice(&format, "FORMAT", []string{"markdown", "html"}), "format", "f",
-		"markdown, or html with a timeline of the roles (default: by the extension of the output file)")
+	cmdline.FormatFlag(cmd, &format,
+		"markdown, or html with a timeline of the roles (default: by the extension of the output file)", "markdown", "html")
 	f.StringVarP(&output, "output", "o", "", "write to this `FILE`")
 	cmdline.TargetFlags(a, cmd)
 	cmd.RunE = cmdline.Run(a, func(ctx context.Context, args []string) error {

@@ -99,8 +99,7 @@ func journalShowCommand(a *session.App) *cobra.Command {
 	f.IntVarP(&o.last, "last", "n", 0, "only the last `N` lines")
 	f.StringVar(&o.since, "since", "", "from this `TIME` on: 2026-11-23 03:22:35, 03:22, RFC 3339, or 10m for ten minutes ago")
 	f.StringVar(&o.until, "until", "", "up to this `TIME`")
-	f.VarP(cmdline.NewChoice(&o.format, "FORMAT", []string{"pretty", "json"}), "format", "f",
-		"output format: pretty, or json (one object a line)")
+	cmdline.FormatFlag(cmd, &o.format, "output format: pretty, or json (one object a line)", "pretty", "json")
 	f.BoolVar(&o.steps, "steps", false, "show the steps of upgrades and restores instead")
 	dir := journalDirFlags(a, cmd)
 	cmd.RunE = cmdline.Run(a, func(ctx context.Context, _ []string) error {

@@ -33,7 +33,7 @@ func slotsCommand(a *session.App) *cobra.Command {
 			return showSlots(ctx, s, format)
 		}),
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.FormatFlag(cmd, &format, "output format: pretty or json", "pretty", "json")
 	cmd.Flags().StringVar(&acknowledged, "acknowledge", "", "end the alarm for this `SLOT`, whose consumer has missed changes")
 	cmdline.TargetFlags(a, cmd)
 	return cmd
@@ -48,7 +48,7 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 	if !ok {
 		return session.Fail("Cluster %s has no leader", s.Name)
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -61,12 +61,12 @@ func showSlots(ctx context.Context, s *session.Session, format string) error {
 	}
 	if format == "json" {
 		text, err := json.MarshalIndent(o, "", "  ")
-		s.App.Printf("%s\n", text)
+		s.Printf("%s\n", text)
 		return err
 	}
-	s.App.Printf("%s%s", slotTable(o, c), session.SlotLossFooter(o.Losses))
+	s.Printf("%s%s", slotTable(o, c), session.SlotLossFooter(o.Losses))
 	for _, m := range c.All {
-		s.App.Printf("%s", session.StuckSlotsFooter(m))
+		s.Printf("%s", session.StuckSlotsFooter(m))
 	}
 	return nil
 }
@@ -132,7 +132,7 @@ func acknowledgeLoss(ctx context.Context, s *session.Session, slot string) error
 		})
 		switch {
 		case err == nil:
-			s.App.Println("The loss of the slot " + session.Printable(slot) + " is acknowledged")
+			s.Println("The loss of the slot " + session.Printable(slot) + " is acknowledged")
 			return nil
 		case !errors.Is(err, dcs.ErrRefused):
 			return session.Fail("The store did not confirm the change (%v). `regent slots` shows whether it was made", err)

@@ -47,7 +47,7 @@ func topCommand(a *session.App) *cobra.Command {
 		Args:    cmdline.AtMostOneArg,
 	}
 	cmd.Flags().StringVarP(&t.member, "member", "m", "", "the member of this `NAME`, instead of the leader")
-	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.FormatFlag(cmd, &format, "output format: pretty or json", "pretty", "json")
 	cmdline.TargetFlags(a, cmd)
 	cmd.RunE = cmdline.On(a, func(ctx context.Context, s *session.Session) error {
 		t.Session, t.query = s, append(append(a.TargetOptions(), "query"), cmd.Flags().Args()...)
@@ -182,7 +182,7 @@ func (t *top) ages(ctx context.Context) (ages events.Ages, err error) {
 
 func (t *top) summary(ctx context.Context, ages events.Ages) activity.Summary {
 	s := t.sampled.Summary(t.on.Name, ages)
-	s.Time = s.Time.In(t.App.Env.Now().Location())
+	s.Time = s.Time.In(t.Env.Now().Location())
 	for i, c := range s.Causes {
 		words := append(append([]string{"regent"}, t.query...), "-m", string(t.on.Name))
 		if c.Database != "" {

@@ -16,7 +16,7 @@ import (
 
 // refresh shows a new screen every few seconds, until the user quits. It then prints the last one, so that its command can be copied.
 func (t *top) refresh(ctx context.Context, first activity.Summary) error {
-	env := t.App.Env
+	env := t.Env
 	looking, stop := context.WithCancel(ctx)
 	program := tea.NewProgram(topView{summary: first}, tea.WithContext(ctx), tea.WithInput(env.In), tea.WithOutput(env.Out),
 		tea.WithEnvironment(env.Environ))
@@ -49,7 +49,7 @@ func (t *top) refresh(ctx context.Context, first activity.Summary) error {
 	case err != nil && !errors.Is(err, tea.ErrInterrupted):
 		return err
 	case view.failure == nil:
-		t.App.Println(topScreen(view.summary, view.columns, 0))
+		t.Println(topScreen(view.summary, view.columns, 0))
 	}
 	return view.failure
 }

@@ -137,7 +137,7 @@ func explainMember(ctx context.Context, s *session.Session, o whyOptions, when t
 	}
 	ctx, cancel := context.WithTimeout(ctx, restclient.ConnectTimeout+5*time.Second)
 	defer cancel()
-	answer, err := s.App.AskMember(s.To(ctx, m.Name), s.Config, m.APIURL, o.past(when))
+	answer, err := s.AskMember(s.To(ctx, m.Name), s.Config, m.APIURL, o.past(when))
 	if err != nil {
 		return fmt.Errorf("ask member %s: %w", o.member, err)
 	}

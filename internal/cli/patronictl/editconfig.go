@@ -64,15 +64,15 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 	next = withRecord(next, pyjson.Value{})
 	now, after := pyfmt.YAML(c.Dynamic), pyfmt.YAML(next)
 	if now == after && configReadable(c) {
-		s.App.Println("Not changed")
+		s.Println("Not changed")
 		return nil
 	}
 	if !o.quiet {
 		showDiff(ctx, s.App, now, after, !o.force)
 	}
 	if (o.apply == "-" || o.replace == "-") && !o.force {
-		s.App.Println("Use --force option to apply changes")
-		s.App.NoteFailure()
+		s.Println("Use --force option to apply changes")
+		s.NoteFailure()
 		return nil
 	}
 	raw, err := dcs.CompactJSON([]byte(withRecord(next, record).JSON()))
@@ -91,10 +91,10 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 		return keepEdit(s, text, err)
 	}
 	for _, line := range config.StartLines(problems) {
-		s.App.Env.Log.Warn(line)
+		s.Env.Log.Warn(line)
 	}
 	if !o.force {
-		sure, err := s.App.Confirm(ctx, "Apply these changes?")
+		sure, err := s.Confirm(ctx, "Apply these changes?")
 		if err != nil || !sure {
 			return err
 		}
@@ -102,7 +102,7 @@ func editConfig(ctx context.Context, s *session.Session, c session.Cluster, o ed
 	if err := s.WriteConfig(ctx, c, raw); err != nil {
 		return keepEdit(s, text, err)
 	}
-	s.App.Println("Configuration changed")
+	s.Println("Configuration changed")
 	warnOfPlan(s, c.Config.Raw, raw)
 	if c.Dynamic.Get("postgresql").JSON() != next.Get("postgresql").JSON() {
 		warnOfOverrides(s, c.Dynamic, next, raw)
@@ -250,7 +250,7 @@ func inEditor(ctx context.Context, s *session.Session, c session.Cluster) (next 
 	if err = errors.Join(err, file.Close()); err != nil {
 		return next, "", fmt.Errorf("write the file to edit: %w", err)
 	}
-	code, err := s.App.Env.Edit(ctx, editors(s.App), file.Name())
+	code, err := s.Env.Edit(ctx, editors(s.App), file.Name())
 	switch {
 	case err != nil:
 		return next, "", session.Fail("No editor could be started (%v). Set EDITOR, or use -s, -p, --apply or --replace", err)

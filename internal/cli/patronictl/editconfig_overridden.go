@@ -14,7 +14,7 @@ import (
 // warnOfOverrides names the changed parameters that this host's file overrides. The other members' files are not known,
 // but are usually alike.
 func warnOfOverrides(s *session.Session, before, next pyjson.Value, raw json.RawMessage) {
-	if !s.App.NamesOwnStore(s.Config, s.Name) {
+	if !s.NamesOwnStore(s.Config, s.Name) {
 		return
 	}
 	const anyVersion = 150000              // which of the two counts doesn't depend on it
@@ -25,7 +25,7 @@ func warnOfOverrides(s *session.Session, before, next pyjson.Value, raw json.Raw
 	for _, name := range now.Keys() {
 		_, set := s.Config.Postgres.Parameters[name]
 		if set && was.Get(name).JSON() != now.Get(name).JSON() && with.Postgres.Parameters[name] != without.Postgres.Parameters[name] {
-			s.App.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. %s", name, s.Config.Name, s.Config.Source,
+			s.Env.Log.Warn(fmt.Sprintf("%s does not change on %s, because %s sets it too. %s", name, s.Config.Name, s.Config.Source,
 				config.FitAdvice(s.Config, "Change or delete it in the members' files, and reload")))
 		}
 	}
@@ -37,7 +37,7 @@ func warnOfPlan(s *session.Session, before, after json.RawMessage) {
 	now, _ := plan.TreeOf(after)
 	old, _ := was.Split()
 	if settings, _ := now.Split(); was[plan.RecordKey] != "" && !maps.Equal(old, settings) {
-		s.App.Env.Log.Warn("this cluster has a plan. Put the change into its cluster.yml too: `regent apply " + s.Name +
+		s.Env.Log.Warn("this cluster has a plan. Put the change into its cluster.yml too: `regent apply " + s.Name +
 			"` undoes what that lacks, except for slots")
 	}
 }

@@ -16,7 +16,7 @@ func warnOfLoss(s *session.Session, c session.Cluster, m leaderChange) {
 	}
 	candidate, _ := c.Find(events.NodeName(m.candidate))
 	if why := mayLack(c, candidate.Member); why != "" {
-		s.App.Errorf("Warning: %s may lack acknowledged commits: %s. Any that it can't fetch from a running member first are lost.\n",
+		s.Errorf("Warning: %s may lack acknowledged commits: %s. Any that it can't fetch from a running member first are lost.\n",
 			session.Printable(m.candidate), why)
 	}
 }
@@ -26,7 +26,7 @@ func warnOfSlots(s *session.Session, c session.Cluster, m leaderChange) {
 	candidate, _ := c.Find(events.NodeName(m.candidate))
 	for _, slot := range candidate.Slots {
 		if m.leader == "" && slot.Lacks != "" {
-			s.App.Errorf("Warning: the consumer of the slot %s may miss changes on %s: %s.\n",
+			s.Errorf("Warning: the consumer of the slot %s may miss changes on %s: %s.\n",
 				session.Printable(slot.Name), session.Printable(m.candidate), session.Printable(slot.Lacks))
 		}
 	}

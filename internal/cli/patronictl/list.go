@@ -53,7 +53,7 @@ func listCommand(a *session.App) *cobra.Command {
 		"dismiss the note on the WAL that this `MEMBER` lost when it rejoined; the copy of that WAL stays")
 	f.BoolVarP(&o.extended, "extended", "e", false, "also show the columns that are empty for all members")
 	f.BoolVarP(&o.timestamp, "timestamp", "t", false, "print the time first")
-	f.VarP(cmdline.NewChoice(&o.format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
+	cmdline.FormatFlag(cmd, &o.format, "output format: pretty, tsv, json or yaml", formats()...)
 	watchFlags(cmd, &o)
 	cmdline.TargetFlags(a, cmd)
 	return cmd
@@ -146,7 +146,7 @@ func memberTable(s *session.Session, c session.Cluster, o listOptions) string {
 		return cmp.Compare(a.Site.Folded(), b.Site.Folded())
 	})
 	cols := columnsOf(c, o.extended, s.Legacy)
-	group := s.App.Target.Group
+	group := s.Target.Group
 	if group != "" && o.format != "" && o.format != "pretty" {
 		cols = slices.Insert(cols, 0, column{name: "Group", cell: func(session.Cluster, session.Member) pyjson.Value {
 			return pyfmt.Decimal(string(group))

@@ -14,13 +14,13 @@ func acknowledgeLostWAL(ctx context.Context, s *session.Session, c session.Clust
 	if !ok {
 		return session.Fail("%s is not a member of cluster %s", name, s.Name)
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
 	switch r := s.Call(ctx, caller, m, http.MethodPost, "acknowledge-lost-wal", nil, session.ReplyTimeout); r.Status {
 	case http.StatusOK:
-		s.App.Printf("The note on the WAL that %s lost is dismissed\n", name)
+		s.Printf("The note on the WAL that %s lost is dismissed\n", name)
 		return nil
 	case http.StatusNotImplemented:
 		return session.Fail("%s runs Patroni or an older Regent. There, the note ends when you remove the directory that it names", name)

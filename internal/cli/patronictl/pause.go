@@ -57,7 +57,7 @@ func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, 
 	case !c.Paused() && !on && !c.PauseRemembered():
 		return session.Fail("Cluster is not paused")
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -71,11 +71,11 @@ func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, 
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case r.Status == 0:
-			s.App.Env.Log.Warn("Member " + string(m.Name) + " is not accessible: " + r.Text)
+			s.Env.Log.Warn("Member " + string(m.Name) + " is not accessible: " + r.Text)
 			continue
 		case r.Status != http.StatusOK:
-			s.App.Printf("Failed: %s cluster management status code=%d, (%s)\n", word, r.Status, r.Text)
-			s.App.NoteFailure()
+			s.Printf("Failed: %s cluster management status code=%d, (%s)\n", word, r.Status, r.Text)
+			s.NoteFailure()
 			return nil
 		}
 		limit := c.LoopWait()
@@ -85,7 +85,7 @@ func setMaintenance(ctx context.Context, s *session.Session, c session.Cluster, 
 		if wait {
 			return awaitMaintenance(ctx, s, c, on, limit, word, done)
 		}
-		s.App.Println("Success: cluster management is " + done)
+		s.Println("Success: cluster management is " + done)
 		return nil
 	}
 	return session.Fail("Can not find accessible cluster member")
@@ -97,7 +97,7 @@ func warnOfPromoted(s *session.Session, c session.Cluster) (delay time.Duration)
 		if m.IsPrimary() && m.State == "running" && m.Regent != "" && m.Name != c.Leader.Name {
 			ttl, _ := c.Dynamic.Get("ttl").Uint64()
 			delay = 2 * time.Duration(cmp.Or(ttl, 30)) * time.Second
-			s.App.Env.Log.Warn(fmt.Sprintf("%s is a primary without the leader lock. It is stopped if the leader's primary is running, "+
+			s.Env.Log.Warn(fmt.Sprintf("%s is a primary without the leader lock. It is stopped if the leader's primary is running, "+
 				"or if it does not get the lock within %.0f seconds. Check with `regent list`", m.Name, delay.Seconds()))
 		}
 	}
@@ -108,7 +108,7 @@ func warnOfPromoted(s *session.Session, c session.Cluster) (delay time.Duration)
 func awaitMaintenance(
 	ctx context.Context, s *session.Session, before session.Cluster, on bool, limit time.Duration, word, done string,
 ) error {
-	s.App.Println("'" + word + "' request sent, waiting until it is recognized by all nodes")
+	s.Println("'" + word + "' request sent, waiting until it is recognized by all nodes")
 	timeout := limit + time.Second
 	for waited := time.Duration(0); ; waited += 100 * time.Millisecond {
 		c, err := s.View(ctx)
@@ -122,13 +122,13 @@ func awaitMaintenance(
 			}
 		}
 		if len(open) == 0 {
-			s.App.Println("Success: cluster management is " + done)
+			s.Println("Success: cluster management is " + done)
 			return nil
 		}
 		if waited >= timeout {
 			seconds := strconv.FormatFloat(limit.Seconds(), 'f', -1, 64)
-			s.App.Printf("%s members didn't recognized %s state after %s seconds\n", strings.Join(open, ", "), word, seconds)
-			s.App.NoteFailure()
+			s.Printf("%s members didn't recognized %s state after %s seconds\n", strings.Join(open, ", "), word, seconds)
+			s.NoteFailure()
 			return nil
 		}
 		if err := routines.Wait(ctx, 100*time.Millisecond); err != nil {

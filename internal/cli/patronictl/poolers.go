@@ -13,7 +13,7 @@ import (
 func warnOfPoolers(s *session.Session, surveyed health.Cluster) {
 	for _, p := range health.Assess(surveyed).Problems {
 		if p.Code == health.PoolerMissing || p.Code == health.PoolerFailing {
-			s.App.Errorf("Warning: %s After the switchover, writes through it may fail.\n  -> %s\n",
+			s.Errorf("Warning: %s After the switchover, writes through it may fail.\n  -> %s\n",
 				session.Printable(p.Finding()), session.Printable(p.Remedy))
 		}
 	}
@@ -25,7 +25,7 @@ func removePooler(ctx context.Context, s *session.Session, name string) error {
 	if err != nil {
 		return err
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -41,13 +41,13 @@ func removePooler(ctx context.Context, s *session.Session, name string) error {
 		case http.StatusConflict:
 			return session.Fail("%s refuses: %s", m.Name, r.Text)
 		default:
-			s.App.Errorf("Warning: %s was not told: %s\n", m.Name, r)
+			s.Errorf("Warning: %s was not told: %s\n", m.Name, r)
 			failure = session.Fail("The pooler was not removed")
 		}
 	}
 	if !removed {
 		return failure
 	}
-	s.App.Printf("Success: the pooler '%s' is removed from cluster %s\n", session.Printable(name), s.Name)
+	s.Printf("Success: the pooler '%s' is removed from cluster %s\n", session.Printable(name), s.Name)
 	return nil
 }

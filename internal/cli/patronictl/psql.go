@@ -41,7 +41,7 @@ func runPsql(ctx context.Context, s *session.Session, args []string) error {
 		return session.Fail("The configuration has no postgresql.authentication.superuser. Run this on a member's host, " +
 			"or give a member's file with `regent -c FILE psql`")
 	}
-	psql, err := s.App.FindClient("psql", s.Config.Postgres.BinDir)
+	psql, err := s.FindClient("psql", s.Config.Postgres.BinDir)
 	if err != nil {
 		return err
 	}
@@ -56,8 +56,8 @@ func runPsql(ctx context.Context, s *session.Session, args []string) error {
 	case !found:
 		return session.Fail("Cluster %s has no primary: see `regent why`", s.Name)
 	}
-	environ := withLogin(s.App.Env.Environ, s.SuperuserLogin(m, cmp.Or(s.App.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres")))
-	if err := s.App.Env.Exec(psql, append([]string{psql}, args...), environ); err != nil {
+	environ := withLogin(s.Env.Environ, s.SuperuserLogin(m, cmp.Or(s.Variable("PGDATABASE"), s.Config.Postgres.Database, "postgres")))
+	if err := s.Env.Exec(psql, append([]string{psql}, args...), environ); err != nil {
 		return fmt.Errorf("run %s: %w", psql, err)
 	}
 	return nil

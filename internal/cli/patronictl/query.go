@@ -51,7 +51,7 @@ func queryCommand(a *session.App) *cobra.Command {
 	f.StringVarP(&o.file, "file", "f", "", "`FILE` with the SQL to run; - for stdin")
 	f.Var(cmdline.NewChoice(&o.format, "FORMAT", formats()), "format", "output format: pretty, tsv, json or yaml")
 	f.StringVar(&o.delimiter, "delimiter", "\t", "`TEXT` between the columns of tsv")
-	f.VarP(cmdline.NewChoice(&o.role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6], ", "))
+	roleFlag(cmd, &o.role, "the first member")
 	f.StringVarP(&o.member, "member", "m", "", "the member of this `NAME`")
 	f.StringVarP(&o.user, "username", "U", "", "log in as this `USER`")
 	f.BoolVar(&o.askPassword, "password", false, "ask for the password")
@@ -116,15 +116,15 @@ func runQuery(ctx context.Context, s *session.Session, o queryOptions) error {
 	case err != nil:
 		queryFailed(s.App, o, err)
 	case result.Columns != nil:
-		s.App.Printf("%s", o.text(result))
-	case s.App.AsPatronictl():
+		s.Printf("%s", o.text(result))
+	case s.AsPatronictl():
 		queryFailed(s.App, o, errors.New("no results to fetch"))
 	case result.Copied != nil:
-		s.App.Printf("%s", result.Copied)
+		s.Printf("%s", result.Copied)
 	case o.tabular():
-		s.App.Println(result.Tag)
+		s.Println(result.Tag)
 	default:
-		s.App.Printf("%s", o.text(result))
+		s.Printf("%s", o.text(result))
 	}
 	return nil
 }
@@ -135,8 +135,8 @@ func runSQL(ctx context.Context, s *session.Session, c session.Cluster, o queryO
 		return session.SQLResult{}, noConnection(s, o)
 	}
 	conn, err := session.OpenSQL(ctx, s.Login(m, o.user, o.password, o.database), func(text string) {
-		if !s.App.AsPatronictl() {
-			s.App.Errorf("%s\n", session.Printable(text))
+		if !s.AsPatronictl() {
+			s.Errorf("%s\n", session.Printable(text))
 		}
 	})
 	if err != nil {

@@ -64,9 +64,9 @@ func reinit(ctx context.Context, s *session.Session, sel selection, fromLeader, 
 // reinitOne asks one member, and asks the operator whether what it is busy with is to be
 // cancelled.
 func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m session.Member, force, fromLeader bool) (bool, error) {
-	failed := s.App.Failed
+	failed := s.Failed
 	for again := force; ; again = true {
-		s.App.Failed = failed // only the last try counts
+		s.Failed = failed // only the last try counts
 		body := pyjson.Object()
 		body.Set("force", pyjson.Bool(again))
 		body.SetFlag("from_leader", fromLeader)
@@ -80,7 +80,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 		if again || !strings.HasSuffix(strings.TrimSpace(r.Text), restclient.ReplyInProgress) {
 			return false, nil
 		}
-		yes, err := s.App.Confirm(ctx, "Do you want to cancel it and reinitialize anyway?")
+		yes, err := s.Confirm(ctx, "Do you want to cancel it and reinitialize anyway?")
 		if err != nil || !yes {
 			return false, err
 		}
@@ -94,7 +94,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 	var refused error
 	for len(open) > 0 {
 		if names := session.JoinNames(open); names != shown {
-			s.App.Println("Waiting for reinitialize to complete on: " + names)
+			s.Println("Waiting for reinitialize to complete on: " + names)
 			shown = names
 		}
 		if err := routines.Wait(ctx, time.Second); err != nil {
@@ -114,7 +114,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				failed := state == "stopped" || state == "crashed" || st.Regent.Retrying
 				if failed && printed[string(m.Name)] != why {
 					printed[string(m.Name)] = why
-					s.App.Printf("%s is %s, and tries again: %s\n", m.Name, state, why)
+					s.Printf("%s is %s, and tries again: %s\n", m.Name, state, why)
 				}
 				continue
 			}
@@ -122,11 +122,11 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				rest = append(rest, m)
 				if text := "waiting for the restart that brings its copies of logical slots"; due && printed[string(m.Name)] != text {
 					printed[string(m.Name)] = text
-					s.App.Printf("%s: %s\n", m.Name, text)
+					s.Printf("%s: %s\n", m.Name, text)
 				}
 				continue
 			}
-			s.App.Println("Reinitialize is completed on: " + string(m.Name))
+			s.Println("Reinitialize is completed on: " + string(m.Name))
 		}
 		open = rest
 	}

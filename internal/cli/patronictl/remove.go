@@ -30,7 +30,7 @@ func removeCommand(a *session.App) *cobra.Command {
 			"members expect it again when its sidecar next connects.",
 	}
 	f := cmd.Flags()
-	f.VarP(cmdline.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format of the members: pretty, tsv, json or yaml")
+	cmdline.FormatFlag(cmd, &format, "output format of the members: pretty, tsv, json or yaml", formats()...)
 	f.StringVarP(&name, "member", "m", "", "remove only the member of this `NAME`")
 	f.StringVar(&pooler, "pooler", "", "remove only the missing PgBouncer of this `NAME`")
 	f.BoolVar(&force, "force", false, "with --member: do not ask for confirmation")
@@ -73,7 +73,7 @@ func removeCluster(ctx context.Context, s *session.Session, format string) error
 	if err := removable(shown); err != nil {
 		return err
 	}
-	s.App.Printf("%s", memberTable(s, shown, listOptions{format: format}))
+	s.Printf("%s", memberTable(s, shown, listOptions{format: format}))
 	if err := confirmRemoval(ctx, s, shown); err != nil {
 		return err
 	}
@@ -121,7 +121,7 @@ func confirmRemoval(ctx context.Context, s *session.Session, c session.Cluster) 
 		if q.answer == "" {
 			continue
 		}
-		typed, err := s.App.Demand(ctx, q.prompt)
+		typed, err := s.Demand(ctx, q.prompt)
 		if err != nil {
 			return err
 		}

@@ -43,7 +43,7 @@ func restartCommand(a *session.App) *cobra.Command {
 		Args: atLeastCluster,
 	}
 	f := cmd.Flags()
-	f.VarP(cmdline.NewChoice(&o.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	roleFlag(cmd, &o.role, "members")
 	f.BoolVar(&o.any, "any", false, "restart any one of the matching members")
 	f.StringVar(&o.scheduled, "scheduled", "", "`TIME` of the restart (default: now)")
 	f.StringVar(&o.version, "pg-version", "", "only servers older than this `VERSION`")
@@ -106,7 +106,7 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 	}
 	if o.pending && at == "" && !s.Legacy { // for a scheduled restart, each member checks that itself
 		if ms = session.Those(ms, func(m session.Member) bool { return m.PendingRestart }); len(ms) == 0 {
-			s.App.Println("No member waits for a restart")
+			s.Println("No member waits for a restart")
 			return nil
 		}
 	}
@@ -116,10 +116,10 @@ func restart(ctx context.Context, s *session.Session, o restartOptions) error {
 	}
 	if o.any && len(ms) > 1 {
 		// Any member will do, and the clock is random enough.
-		i := int(uint64(s.App.Env.Now().UnixNano()) % uint64(len(ms)))
+		i := int(uint64(s.Env.Now().UnixNano()) % uint64(len(ms)))
 		ms = ms[i : i+1]
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -148,17 +148,17 @@ func restartEach(
 		}
 		switch r.Status {
 		case http.StatusOK:
-			s.App.Printf("Success: restart on member %s\n", m.Name)
+			s.Printf("Success: restart on member %s\n", m.Name)
 		case http.StatusAccepted:
-			s.App.Printf("Success: restart scheduled on member %s\n", m.Name)
+			s.Printf("Success: restart scheduled on member %s\n", m.Name)
 		case http.StatusConflict:
-			s.App.Printf("Failed: another restart is already scheduled on member %s\n", m.Name)
-			s.App.NoteFailure()
+			s.Printf("Failed: another restart is already scheduled on member %s\n", m.Name)
+			s.NoteFailure()
 		default:
 			taken := s.Report(r, m.Name, "restart")
 			if left := ms[i+1:]; !taken && strings.Contains(r.Text, restclient.ReplyRestartFailed) && len(left) > 0 {
 				// A setting of the dynamic configuration may be the reason, and the leader would not come back either.
-				s.App.Printf("Not restarted: %s, because the PostgreSQL of %s didn't come back: see its log, or name the others alone\n",
+				s.Printf("Not restarted: %s, because the PostgreSQL of %s didn't come back: see its log, or name the others alone\n",
 					session.JoinNames(left), m.Name)
 				return nil
 			}
@@ -170,16 +170,16 @@ func restartEach(
 // restartTime is when the restart is scheduled for, empty for now; it asks if no option says so.
 func restartTime(ctx context.Context, s *session.Session, o restartOptions) (string, error) {
 	if !o.asked.scheduled && !o.force {
-		example := s.App.Env.Now().Add(time.Hour).Format("2006-01-02T15:04")
+		example := s.Env.Now().Add(time.Hour).Format("2006-01-02T15:04")
 		var err error
-		if o.scheduled, err = s.App.Ask(ctx, "When should the restart take place (e.g. "+example+") ", "now"); err != nil {
+		if o.scheduled, err = s.Ask(ctx, "When should the restart take place (e.g. "+example+") ", "now"); err != nil {
 			return "", err
 		}
 	}
 	if o.scheduled == "" || o.scheduled == "now" {
 		return "", nil
 	}
-	t, err := s.App.ParseTime(o.scheduled)
+	t, err := s.ParseTime(o.scheduled)
 	if err != nil {
 		return "", err
 	}
@@ -195,14 +195,14 @@ func completeRestart(
 			return nil, err
 		}
 		if o.pending && at != "" && !s.Legacy {
-			if err := s.App.Insist(ctx, "The nodes needing a restart will be identified at the scheduled time, and might be different "+
+			if err := s.Insist(ctx, "The nodes needing a restart will be identified at the scheduled time, and might be different "+
 				"from the ones showing pending restart right now. Is this fine?", "Aborted scheduled restart"); err != nil {
 				return nil, err
 			}
 		}
 	}
 	if !o.asked.version && !o.force {
-		if o.version, err = s.App.Ask(ctx, "Restart if the PostgreSQL version is less than provided (e.g. 9.5.2) ", ""); err != nil {
+		if o.version, err = s.Ask(ctx, "Restart if the PostgreSQL version is less than provided (e.g. 9.5.2) ", ""); err != nil {
 			return nil, err
 		}
 	}
@@ -233,7 +233,7 @@ func reloadCommand(a *session.App) *cobra.Command {
 		Long:  "Make members read their configuration file again, as SIGHUP does.",
 		Args:  atLeastCluster,
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	roleFlag(cmd, &sel.role, "members")
 	cmd.Flags().BoolVar(&sel.force, "force", false, "ask nothing")
 	cmd.RunE = onMembers(a, func(ctx context.Context, s *session.Session, names []string) error {
 		sel.names = names
@@ -251,11 +251,11 @@ func reload(ctx context.Context, s *session.Session, sel selection) error {
 	for _, m := range ms {
 		switch r := s.Call(ctx, caller, m, http.MethodPost, "reload", nil, session.ReplyTimeout); r.Status {
 		case http.StatusOK:
-			s.App.Printf("No changes to apply on member %s\n", m.Name)
+			s.Printf("No changes to apply on member %s\n", m.Name)
 		case http.StatusAccepted:
-			s.App.Printf("Reload request received for member %s and will be processed within %v seconds\n", m.Name, c.LoopWait().Seconds())
+			s.Printf("Reload request received for member %s and will be processed within %v seconds\n", m.Name, c.LoopWait().Seconds())
 			if _, settings, waits := strings.Cut(r.Text, restclient.ReplyAwaitsAgentRestart); waits {
-				s.App.Printf("Warning: the agent of %s must restart to apply %s. Run `regent upgrade --rolling`\n", m.Name, settings)
+				s.Printf("Warning: the agent of %s must restart to apply %s. Run `regent upgrade --rolling`\n", m.Name, settings)
 			}
 		default:
 			s.Report(r, m.Name, "reload")
@@ -279,7 +279,7 @@ func prepareCalls(
 			return c, nil, nil, err
 		}
 	}
-	caller, err = s.App.Env.Dial(s.Config.Ctl)
+	caller, err = s.Env.Dial(s.Config.Ctl)
 	return c, ms, caller, err
 }
 
@@ -299,7 +299,7 @@ func flushCommand(a *session.App) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&sel.role, "ROLE", roles()), "role", "r", "members with this role: "+strings.Join(roles()[:6], ", "))
+	roleFlag(cmd, &sel.role, "members")
 	cmd.Flags().BoolVar(&sel.force, "force", false, "ask nothing")
 	cmd.RunE = onMembers(a, func(ctx context.Context, s *session.Session, args []string) error {
 		what := args[len(args)-1]
@@ -320,7 +320,7 @@ func flushRestarts(ctx context.Context, s *session.Session, sel selection) error
 	}
 	for _, m := range ms {
 		if m.RestartSchedule() == "" {
-			s.App.Printf("No scheduled restart for member %s\n", m.Name)
+			s.Printf("No scheduled restart for member %s\n", m.Name)
 			continue
 		}
 		s.Report(s.Call(ctx, caller, m, http.MethodDelete, "restart", nil, session.ReplyTimeout), m.Name, "flush scheduled restart")
@@ -334,28 +334,28 @@ func flushSwitchover(ctx context.Context, s *session.Session) error {
 		return err
 	}
 	if !c.Failover.Pending() || c.Failover.ScheduledAt == "" {
-		s.App.Println("No pending scheduled switchover")
+		s.Println("No pending scheduled switchover")
 		return nil
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
 	for _, m := range c.LeaderFirst() {
 		switch r := s.Call(ctx, caller, m, http.MethodDelete, "switchover", nil, session.ReplyTimeout); r.Status {
 		case http.StatusOK:
-			s.App.Println("Success: " + r.Text)
+			s.Println("Success: " + r.Text)
 			return nil
 		case http.StatusNotFound:
-			s.App.Println("Failed: " + r.Text)
-			s.App.NoteFailure()
+			s.Println("Failed: " + r.Text)
+			s.NoteFailure()
 			return nil
 		default:
-			s.App.Env.Log.Warn("Failing to flush the switchover through member " + string(m.Name) + ": " + r.Text)
+			s.Env.Log.Warn("Failing to flush the switchover through member " + string(m.Name) + ": " + r.Text)
 		}
 	}
-	s.App.Env.Log.Warn("Failing over to DCS")
-	s.App.Println(s.App.Timestamp() + " Could not find any accessible member of cluster " + s.Name)
+	s.Env.Log.Warn("Failing over to DCS")
+	s.Println(s.Timestamp() + " Could not find any accessible member of cluster " + s.Name)
 	err = s.Commit(ctx, dcs.Txn{
 		Guards: []dcs.Guard{{Key: dcs.KeyFailover, Version: c.Failover.Version}},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(events.FailoverRequest{}))},

@@ -3,6 +3,7 @@ package patronictl
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,8 +38,8 @@ func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, s
 	if len(sel.names) == 0 && len(able) == 0 {
 		return nil, session.Fail("%s cluster doesn't have any members", s.Name)
 	}
-	if !sel.force || sel.role != "" || s.App.AsPatronictl() {
-		s.App.Printf("%s", memberTable(s, c, listOptions{}))
+	if !sel.force || sel.role != "" || s.AsPatronictl() {
+		s.Printf("%s", memberTable(s, c, listOptions{}))
 	}
 	names := sel.names
 	switch {
@@ -48,7 +49,7 @@ func chooseMembers(ctx context.Context, s *session.Session, c session.Cluster, s
 	case sel.action != "reinitialize":
 		return able, nil
 	case !sel.force:
-		answer, err := s.App.Ask(ctx, "Which member do you want to "+sel.action+" ["+session.JoinNames(able)+"]?", "")
+		answer, err := s.Ask(ctx, "Which member do you want to "+sel.action+" ["+session.JoinNames(able)+"]?", "")
 		if err != nil {
 			return nil, err
 		}
@@ -89,5 +90,12 @@ func confirmMembers(ctx context.Context, s *session.Session, ms []session.Member
 		question = "Are you sure you want to schedule " + action + " of members " + session.JoinNames(ms) + " at " + at + "?"
 		aborted = "Aborted scheduled " + action
 	}
-	return s.App.Insist(ctx, question, aborted)
+	return s.Insist(ctx, question, aborted)
+}
+
+// roleFlag adds --role, which chooses those members. The help leaves out the old word master.
+func roleFlag(cmd *cobra.Command, role *string, those string) {
+	roles := []string{"leader", "primary", "standby-leader", "replica", "standby", "any"}
+	cmd.Flags().VarP(cmdline.NewChoice(role, "ROLE", append(roles, "master")), "role", "r",
+		those+" with this role: "+strings.Join(roles, ", "))
 }

@@ -35,7 +35,7 @@ func historyCommand(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", formats()), "format", "f", "output format: pretty, tsv, json or yaml")
+	cmdline.FormatFlag(cmd, &format, "output format: pretty, tsv, json or yaml", formats()...)
 	cmdline.TargetFlags(a, cmd)
 	return cmd
 }
@@ -99,10 +99,6 @@ func showConfigCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
-func roles() []string {
-	return []string{"leader", "primary", "standby-leader", "replica", "standby", "any", "master"}
-}
-
 func dsnCommand(a *session.App) *cobra.Command {
 	var role, name string
 	cmd := &cobra.Command{
@@ -124,8 +120,7 @@ func dsnCommand(a *session.App) *cobra.Command {
 			return session.Fail("Can not find a suitable member")
 		}),
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&role, "ROLE", roles()), "role", "r", "the first member with this role: "+strings.Join(roles()[:6],
-		", "))
+	roleFlag(cmd, &role, "the first member")
 	cmd.Flags().StringVarP(&name, "member", "m", "", "the member of this `NAME`")
 	cmdline.TargetFlags(a, cmd)
 	return cmd
@@ -185,16 +180,16 @@ func showVersions(ctx context.Context, s *session.Session, only []string) error 
 	if err != nil {
 		return err
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
 	for _, name := range only {
-		if _, ok := c.Find(events.NodeName(name)); !ok && !s.App.AsPatronictl() {
+		if _, ok := c.Find(events.NodeName(name)); !ok && !s.AsPatronictl() {
 			return session.Fail("%s is not a member of cluster", name)
 		}
 	}
-	s.App.Println("")
+	s.Println("")
 	for _, m := range c.All {
 		if len(only) > 0 && !slices.Contains(only, string(m.Name)) {
 			continue
@@ -202,9 +197,9 @@ func showVersions(ctx context.Context, s *session.Session, only []string) error 
 		text, err := askVersion(s.To(ctx, m.Name), caller, m)
 		if err != nil {
 			text = fmt.Sprintf("failed to get version: %v", err)
-			s.App.NoteFailure()
+			s.NoteFailure()
 		}
-		s.App.Printf("%s: %s\n", m.Name, text)
+		s.Printf("%s: %s\n", m.Name, text)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

@@ -103,9 +103,9 @@ func runConversion(ctx context.Context, s *session.Session, t *conversion) error
 	case c.Paused():
 		return session.Fail("Cluster is in maintenance mode, %s is not possible", t.noun)
 	}
-	s.App.Printf("Current cluster topology\n%s", memberTable(s, c, listOptions{}))
+	s.Printf("Current cluster topology\n%s", memberTable(s, c, listOptions{}))
 	if !t.force {
-		if err := s.App.Insist(ctx, "Are you sure you want to "+t.verb+" "+s.Name+" cluster?", "Aborted cluster "+t.noun); err != nil {
+		if err := s.Insist(ctx, "Are you sure you want to "+t.verb+" "+s.Name+" cluster?", "Aborted cluster "+t.noun); err != nil {
 			return err
 		}
 	}
@@ -118,7 +118,7 @@ func runConversion(ctx context.Context, s *session.Session, t *conversion) error
 // requestConversion sends the request to the leader. Patroni has no such request, so it gets the equivalent change of
 // the configuration.
 func requestConversion(ctx context.Context, s *session.Session, leader session.Member, t *conversion) error {
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -135,7 +135,7 @@ func requestConversion(ctx context.Context, s *session.Session, leader session.M
 		method, path, body = http.MethodPatch, "config", map[string]any{"standby_cluster": t.body}
 		if !t.demotes() {
 			body["standby_cluster"] = nil
-			s.App.Env.Log.Warn("The standby leader is a Patroni, which doesn't check that the remote takes no writes")
+			s.Env.Log.Warn("The standby leader is a Patroni, which doesn't check that the remote takes no writes")
 		}
 	}
 	raw, err := json.Marshal(body)
@@ -150,7 +150,7 @@ func requestConversion(ctx context.Context, s *session.Session, leader session.M
 		return session.Fail("Failed to %s %s cluster: /%s %s status code=%d, (%s)", t.verb, s.Name, path, method, r.Status, r.Text)
 	}
 	if _, warning, ok := strings.Cut(r.Text, "; "); ok && r.Status == http.StatusAccepted {
-		s.App.Env.Log.Warn(warning)
+		s.Env.Log.Warn(warning)
 	}
 	return nil
 }
@@ -174,9 +174,9 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 				"Then reinitialize the other members.", s.Name, m.Stranded, m.Name, first)
 		}
 		if m.State == "running" && (t.demotes() && m.Role == events.RoleStandbyLeader && m.Relay == "" || !t.demotes() && m.IsPrimary()) {
-			s.App.Printf("%s cluster is successfully %sd\n%s", s.Name, t.verb, memberTable(s, c, listOptions{}))
+			s.Printf("%s cluster is successfully %sd\n%s", s.Name, t.verb, memberTable(s, c, listOptions{}))
 			if !t.demotes() && m.Archive.On { // no wait for the archive, which may have been lost with the remote
-				s.App.Env.Log.Warn("A restore can lack commits until " + string(m.Name) + " has archived the WAL that the remote had not, " +
+				s.Env.Log.Warn("A restore can lack commits until " + string(m.Name) + " has archived the WAL that the remote had not, " +
 					"and its current segment. Check with `regent doctor`, and take a base backup")
 			}
 			return nil
@@ -191,11 +191,11 @@ func awaitConversion(ctx context.Context, s *session.Session, t *conversion) err
 			now += ", " + m.Stranded
 		}
 		switch {
-		case s.App.AsPatronictl() && waited%time.Second == 0:
-			s.App.Printf("%s cluster is unlocked: %s, leader role: %s, leader state: %s\n",
-				s.App.Env.Now().Format(time.DateTime), pyfmt.Printed(pyjson.Bool(!c.Leader.Locked())), m.Role, m.State)
-		case !s.App.AsPatronictl() && now != said:
-			s.App.Println(now)
+		case s.AsPatronictl() && waited%time.Second == 0:
+			s.Printf("%s cluster is unlocked: %s, leader role: %s, leader state: %s\n",
+				s.Env.Now().Format(time.DateTime), pyfmt.Printed(pyjson.Bool(!c.Leader.Locked())), m.Role, m.State)
+		case !s.AsPatronictl() && now != said:
+			s.Println(now)
 			said = now
 		}
 		if waited.Seconds() >= float64(t.seconds) {

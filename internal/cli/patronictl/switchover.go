@@ -93,8 +93,8 @@ func leaderChangeFlags(cmd *cobra.Command, m *leaderChange) {
 
 // requestLeaderChange prompts, sends the request, and shows the cluster before and after.
 func requestLeaderChange(ctx context.Context, s *session.Session, c session.Cluster, m leaderChange) error {
-	s.App.Println("Current cluster topology")
-	s.App.Printf("%s", memberTable(s, c, listOptions{}))
+	s.Println("Current cluster topology")
+	s.Printf("%s", memberTable(s, c, listOptions{}))
 	if err := completeLeaderChange(ctx, s, c, &m); err != nil {
 		return err
 	}
@@ -108,19 +108,19 @@ func requestLeaderChange(ctx context.Context, s *session.Session, c session.Clus
 			question = "Are you sure you want to schedule " + m.action + " of cluster " + s.Name + " at " + m.scheduled + demoting + "?"
 			aborting = "Aborting scheduled " + m.action
 		}
-		if err := s.App.Insist(ctx, question, aborting); err != nil {
+		if err := s.Insist(ctx, question, aborting); err != nil {
 			return err
 		}
 	}
 	done, err := sendLeaderChange(ctx, s, c, m)
 	if err != nil || !done {
-		s.App.NoteFailure()
+		s.NoteFailure()
 		return err
 	}
 	if c, err = s.View(ctx); err != nil {
 		return err
 	}
-	s.App.Printf("%s", memberTable(s, c, listOptions{}))
+	s.Printf("%s", memberTable(s, c, listOptions{}))
 	return nil
 }
 
@@ -149,7 +149,7 @@ func completeLeaderChange(ctx context.Context, s *session.Session, c session.Clu
 	heedPlans(s, surveyWithin(ctx, s, c, time.Second/4), m) // the leader may be dead, and the cluster down
 	if !m.force && c.Synchronous() && c.Sync.Leader != "" && !c.InSync(events.NodeName(m.candidate)) &&
 		!strings.EqualFold(string(c.Sync.Leader), m.candidate) && !s.Legacy {
-		return s.App.Insist(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?", "Aborting "+m.action)
+		return s.Insist(ctx, "Are you sure you want to failover to the asynchronous node "+m.candidate+"?", "Aborting "+m.action)
 	}
 	return nil
 }
@@ -168,7 +168,7 @@ func completeLeader(ctx context.Context, s *session.Session, c session.Cluster, 
 		if c.StandbyCluster() {
 			word = "Standby Leader"
 		}
-		answer, err := s.App.Ask(ctx, word, holder)
+		answer, err := s.Ask(ctx, word, holder)
 		if err != nil {
 			return err
 		}
@@ -195,7 +195,7 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 		return checkSite(c, *m, succession.Rules{})
 	}
 	if m.candidate == "" && !m.force {
-		answer, err := s.App.Ask(ctx, "Candidate "+pythonList(names), "")
+		answer, err := s.Ask(ctx, "Candidate "+session.Printable(pyfmt.Printed(pyjson.Strings(names))), "")
 		if err != nil {
 			return err
 		}
@@ -221,8 +221,8 @@ func completeCandidate(ctx context.Context, s *session.Session, c session.Cluste
 // completeTime converts the scheduled time to a form that every member reads the same way. It is empty for "now".
 func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m *leaderChange) error {
 	if m.scheduled == "" && !m.force {
-		example := s.App.Env.Now().Add(time.Hour).Format("2006-01-02T15:04")
-		answer, err := s.App.Ask(ctx, "When should the switchover take place (e.g. "+example+" ) ", "now")
+		example := s.Env.Now().Add(time.Hour).Format("2006-01-02T15:04")
+		answer, err := s.Ask(ctx, "When should the switchover take place (e.g. "+example+" ) ", "now")
 		if err != nil {
 			return err
 		}
@@ -232,7 +232,7 @@ func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m 
 		m.scheduled = ""
 		return nil
 	}
-	t, err := s.App.ParseTime(m.scheduled)
+	t, err := s.ParseTime(m.scheduled)
 	if err != nil {
 		return err
 	}
@@ -241,19 +241,6 @@ func completeTime(ctx context.Context, s *session.Session, c session.Cluster, m 
 	}
 	m.scheduled = pyfmt.ISOTime(t)
 	return nil
-}
-
-// pythonList prints names as Python prints a list of strings.
-func pythonList(names []events.NodeName) string {
-	quoted := make([]string, len(names))
-	for i, name := range names {
-		q := "'"
-		if strings.Contains(string(name), "'") && !strings.Contains(string(name), `"`) {
-			q = `"`
-		}
-		quoted[i] = q + session.Printable(strings.ReplaceAll(string(name), `\`, `\\`)) + q
-	}
-	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
 // body is the request in the REST API's form.
@@ -277,7 +264,7 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 	if !ok {
 		to, _ = c.Find(events.NodeName(m.candidate))
 	}
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return false, err
 	}
@@ -286,25 +273,25 @@ func sendLeaderChange(ctx context.Context, s *session.Session, c session.Cluster
 	case ctx.Err() != nil:
 		return false, ctx.Err()
 	case errors.Is(err, session.ErrUnreachable):
-		s.App.Env.Log.Warn("The REST API of " + whom(to) + " can't be reached: " + err.Error())
-		s.App.Env.Log.Warn("Failing over to DCS")
+		s.Env.Log.Warn("The REST API of " + whom(to) + " can't be reached: " + err.Error())
+		s.Env.Log.Warn("Failing over to DCS")
 		if to.Name == c.Leader.Name && !errors.As(err, new(*restclient.TLSError)) {
-			s.App.Env.Log.Warn("If " + string(to.Name) + " is dead, its lease has to end first, within ttl; end-lease ends it at once")
+			s.Env.Log.Warn("If " + string(to.Name) + " is dead, its lease has to end first, within ttl; end-lease ends it at once")
 		}
 		return true, writeRequest(ctx, s, c, m)
 	case err != nil:
 		// The request was sent, and may be in progress. Repeating it through the store could change the leader a second time.
-		s.App.Printf("%s result unknown, details: %v\n", m.title(), err)
-		s.App.NoteFailure()
+		s.Printf("%s result unknown, details: %v\n", m.title(), err)
+		s.NoteFailure()
 		return true, nil
 	case status == http.StatusOK || status == http.StatusAccepted:
-		s.App.Println(s.App.Timestamp() + " " + session.Printable(string(reply)))
+		s.Println(s.Timestamp() + " " + session.Printable(string(reply)))
 		return true, nil
 	case status == http.StatusServiceUnavailable && strings.Contains(string(reply), restclient.ReplyStatusUnknown):
-		s.App.Printf("%s result unknown, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
+		s.Printf("%s result unknown, details: %d, %s\n", m.title(), status, session.Printable(string(reply)))
 		return false, nil
 	default:
-		s.App.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(config.FitAdvice(s.Config, string(reply))))
+		s.Printf("%s failed, details: %d, %s\n", m.title(), status, session.Printable(config.FitAdvice(s.Config, string(reply))))
 		return false, nil
 	}
 }
@@ -324,12 +311,12 @@ func writeRequest(ctx context.Context, s *session.Session, c session.Cluster, m 
 			return err
 		}
 	}
-	s.App.Println(s.App.Timestamp() + " Could not " + m.action + " using Patroni api, falling back to DCS")
+	s.Println(s.Timestamp() + " Could not " + m.action + " using Patroni api, falling back to DCS")
 	request := events.FailoverRequest{
 		Leader: events.NodeName(m.leader), Candidate: events.NodeName(m.candidate), Site: m.toSite(),
 		ScheduledAt: m.scheduled, DropSlots: m.dropSlots,
 	}
-	guard := dcs.Guard{Key: dcs.KeyFailover, Absent: c.Failover.Version == 0, Version: c.Failover.Version}
+	guard := dcs.Unchanged(dcs.KeyFailover, c.Failover.Version)
 	err := s.Commit(ctx, dcs.Txn{
 		Guards: []dcs.Guard{guard},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyFailover, dcs.EncodeFailover(request))},

@@ -27,8 +27,8 @@ func dryRun(ctx context.Context, s *session.Session, c session.Cluster, m leader
 		return session.Fail("The switchover would not succeed: %s", session.Printable(err.Error()))
 	}
 	for _, line := range plan {
-		s.App.Println(session.Printable(line))
+		s.Println(session.Printable(line))
 	}
-	s.App.Println("This was a dry run. Nothing was changed.")
+	s.Println("This was a dry run. Nothing was changed.")
 	return nil
 }

@@ -24,7 +24,7 @@ func heedPlans(s *session.Session, surveyed health.Cluster, m *leaderChange) {
 		possible := m.candidate == "" && p.Member != surveyed.View.Leader.Name && !key.TagBars(false) &&
 			(m.toSite() == "" || key.Site.Same(m.toSite()))
 		if p.Code == health.PlanOutdated && (chosen || possible) {
-			s.App.Errorf("%s\n  -> %s\n", session.Printable(p.CandidateWarning()), session.Printable(p.Remedy))
+			s.Errorf("%s\n  -> %s\n", session.Printable(p.CandidateWarning()), session.Printable(p.Remedy))
 		}
 	}
 }
@@ -36,6 +36,6 @@ func preferUpToDate(s *session.Session, surveyed health.Cluster, m *leaderChange
 	}
 	if better := health.UpToDateCandidate(surveyed, m.dropSlots); better != "" {
 		m.candidate = string(better)
-		s.App.Errorf("The candidate is %s, because another standby has an older plan. `regent list` names it.\n", session.Printable(m.candidate))
+		s.Errorf("The candidate is %s, because another standby has an older plan. `regent list` names it.\n", session.Printable(m.candidate))
 	}
 }

@@ -84,7 +84,7 @@ func warnOfSite(s *session.Session, c session.Cluster, m leaderChange) {
 		return
 	}
 	if err := checkSite(c, m, currentRules(c)); err != nil {
-		s.App.Env.Log.Warn(err.Error() + ". If that is still so at the scheduled time, the switchover is cancelled")
+		s.Env.Log.Warn(err.Error() + ". If that is still so at the scheduled time, the switchover is cancelled")
 	}
 }
 

@@ -121,7 +121,7 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	case c.Leader.Locked():
 		return session.Fail("%s leads cluster %s in the new store already. Nothing was written", c.Leader.Name, s.Name)
 	case c.Config.Stored() != 0 && string(c.Config.Raw) == string(f.Config):
-		s.App.Println("The new store has all that already")
+		s.Println("The new store has all that already")
 		return nil
 	case c.Config.Stored() != 0, c.Initialize.Version != 0 && f.SystemID == "":
 		return session.Fail("The new store has a configuration of cluster %s already. Nothing was written; "+
@@ -130,7 +130,7 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	}
 	t := dcs.Txn{
 		Guards: []dcs.Guard{
-			{Key: dcs.KeyConfig, Absent: true}, {Key: dcs.KeyInitialize, Absent: c.Initialize.Version == 0, Version: c.Initialize.Version},
+			{Key: dcs.KeyConfig, Absent: true}, dcs.Unchanged(dcs.KeyInitialize, c.Initialize.Version),
 		},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, f.Config)},
 	}
@@ -148,7 +148,7 @@ func takeFormer(ctx context.Context, s *session.Session, f stores.Former) error 
 	case err != nil:
 		return session.Fail("Could not write to the new store: %v", err)
 	}
-	s.App.Printf("Cluster %s is known to the new store, in maintenance mode. Now exchange the agents, the replicas' first; "+
+	s.Printf("Cluster %s is known to the new store, in maintenance mode. Now exchange the agents, the replicas' first; "+
 		"then give the command resume\n", s.Name)
 	return nil
 }

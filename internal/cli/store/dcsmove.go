@@ -82,7 +82,7 @@ func migrate(ctx context.Context, s *session.Session, o moveToStore) error {
 	case (m.Is(events.MoveBoth) || m.Is(events.MoveTarget)) && m.To != stores.Describe(to):
 		return session.Fail("A move to %q has begun already. Give that one's section to go on with it, or --abort", m.To)
 	case m.Is(events.MoveBoth), m.Is(events.MoveTarget):
-		s.App.Printf("The move to %s has begun already\n", m.To)
+		s.Printf("The move to %s has begun already\n", m.To)
 		return watchMove(ctx, s, c, m.To, o.timeout)
 	case (m.Is(events.MoveIncoming) || m.Is(events.MoveSettled)) && m.To == stores.Describe(to):
 		return watchMove(ctx, s, c, m.To, o.timeout) // it is this store
@@ -94,7 +94,7 @@ func migrate(ctx context.Context, s *session.Session, o moveToStore) error {
 	}
 	if !o.force {
 		question := fmt.Sprintf("Are you sure you want to move cluster %s to %s?", s.Name, stores.Describe(to))
-		if err := s.App.Insist(ctx, question, "Aborted move"); err != nil {
+		if err := s.Insist(ctx, question, "Aborted move"); err != nil {
 			return err
 		}
 	}
@@ -106,7 +106,7 @@ func migrate(ctx context.Context, s *session.Session, o moveToStore) error {
 	if err := markMove(ctx, s, c, &m); err != nil {
 		return err
 	}
-	s.App.Printf("The move to %s has begun\n", m.To)
+	s.Printf("The move to %s has begun\n", m.To)
 	return watchMove(ctx, s, c, m.To, o.timeout)
 }
 
@@ -184,7 +184,7 @@ func targetTakes(ctx context.Context, s *session.Session, to *config.Config) err
 	if err != nil {
 		return fmt.Errorf("read cluster %s: %w", s.Name, err)
 	}
-	target, err := s.App.OpenConfig(ctx, to, s.Name)
+	target, err := s.OpenConfig(ctx, to, s.Name)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func abortMove(ctx context.Context, s *session.Session, c session.Cluster) error
 	if err := markMove(ctx, s, c, nil); err != nil {
 		return err
 	}
-	s.App.Println("The move was rolled back; the cluster is where it was")
+	s.Println("The move was rolled back; the cluster is where it was")
 	return nil
 }
 
@@ -242,7 +242,7 @@ type targetReport struct {
 
 // targetReports asks every member about its target.
 func targetReports(ctx context.Context, s *session.Session, c session.Cluster, key string) (map[events.NodeName]targetReport, error) {
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return nil, err
 	}

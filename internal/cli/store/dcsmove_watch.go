@@ -14,7 +14,7 @@ import (
 // directly, because the old store may be gone by then.
 func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to string, timeout time.Duration) error {
 	said := map[events.NodeName]bool{}
-	for begun := s.App.Env.Now(); ; {
+	for begun := s.Env.Now(); ; {
 		reports, err := targetReports(ctx, s, c, session.DrawHex(16))
 		if err != nil {
 			return err
@@ -24,7 +24,7 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 			switch r := reports[m.Name]; {
 			case r.InForce == to:
 				if !said[m.Name] {
-					s.App.Printf("%s works on %s\n", m.Name, to)
+					s.Printf("%s works on %s\n", m.Name, to)
 				}
 				said[m.Name] = true
 				if r.File != to {
@@ -44,9 +44,9 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 			}
 		}
 		if len(waits) == 0 {
-			s.App.Println("Success: the cluster has been moved to " + to)
+			s.Println("Success: the cluster has been moved to " + to)
 			if len(files) > 0 {
-				s.App.Printf("Put the section of %s in the place of the old one now, and reload, in the files of: %s\n", to, strings.Join(files, ", "))
+				s.Printf("Put the section of %s in the place of the old one now, and reload, in the files of: %s\n", to, strings.Join(files, ", "))
 			}
 			return nil
 		}
@@ -58,7 +58,7 @@ func watchMove(ctx context.Context, s *session.Session, c session.Cluster, to st
 		case now.Move == nil && len(said) == 0:
 			return session.Fail("The move was rolled back, by --abort, or because the leader key had become free: the cluster is where it was")
 		}
-		if s.App.Env.Now().Sub(begun) >= timeout {
+		if s.Env.Now().Sub(begun) >= timeout {
 			return session.Fail("The move continues without this command. It waits for: %s\nRun the command again to watch it, or --abort",
 				strings.Join(waits, ", "))
 		}
@@ -76,12 +76,12 @@ func moveStatus(ctx context.Context, s *session.Session) error {
 	}
 	switch m := c.Move; {
 	case m.Is(events.MoveBoth):
-		s.App.Printf("A move to %s is under way\n", m.To)
+		s.Printf("A move to %s is under way\n", m.To)
 	case m.Is(events.MoveTarget):
-		s.App.Printf("The cluster was moved to %s\n", m.To)
+		s.Printf("The cluster was moved to %s\n", m.To)
 		s.Follow(ctx, &c)
 	case m.Is(events.MoveIncoming):
-		s.App.Println("This store is the target of a move that has not ended")
+		s.Println("This store is the target of a move that has not ended")
 	}
 	reports, err := targetReports(ctx, s, c, session.DrawHex(16))
 	if err != nil {
@@ -103,6 +103,6 @@ func moveStatus(ctx context.Context, s *session.Session) error {
 		}
 		t.Rows = append(t.Rows, []string{string(m.Name), r.InForce, file, r.Target, problem})
 	}
-	s.App.Printf("%s", t.String())
+	s.Printf("%s", t.String())
 	return nil
 }

@@ -49,7 +49,7 @@ func endLease(ctx context.Context, s *session.Session, c session.Cluster, name s
 		return err
 	}
 	if !force {
-		sure, err := s.App.Confirm(ctx,
+		sure, err := s.Confirm(ctx,
 			"Is the host of "+string(holder.Name)+" off, and will it stay so? If it is only cut off, there will be two primaries")
 		if err != nil || !sure {
 			return err
@@ -68,7 +68,7 @@ func endLease(ctx context.Context, s *session.Session, c session.Cluster, name s
 	if c.Leader.Lease == holder.Lease {
 		return session.Fail("The lease could not be ended: %v", revoked)
 	}
-	s.App.Printf("The lease of %s has ended\n", holder.Name)
+	s.Printf("The lease of %s has ended\n", holder.Name)
 	return nil
 }
 

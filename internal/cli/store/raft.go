@@ -79,7 +79,7 @@ func raftListCommand(a *session.App) *cobra.Command {
 			return nil
 		}),
 	}
-	cmd.Flags().VarP(cmdline.NewChoice(&format, "FORMAT", []string{"pretty", "json"}), "format", "f", "output format: pretty or json")
+	cmdline.FormatFlag(cmd, &format, "output format: pretty or json", "pretty", "json")
 	cmdline.TargetFlags(a, cmd)
 	return cmd
 }

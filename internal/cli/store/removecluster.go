@@ -33,7 +33,7 @@ func DeleteKeys(ctx context.Context, s *session.Session, c session.Cluster) erro
 		}
 	}
 	if believed {
-		s.App.Env.Log.Warn("The leader key of " + string(c.Leader.Name) +
+		s.Env.Log.Warn("The leader key of " + string(c.Leader.Name) +
 			" and the members' keys end with their leases. Agents that run write the cluster back: stop them first")
 	}
 	return nil

@@ -39,6 +39,6 @@ func (r *roll) warnOfPlans(ctx context.Context, now round, left []session.Member
 	next := now.successors(r.names)
 	if len(next) > 0 && slices.ContainsFunc(left, func(m session.Member) bool { return m.Name == now.Leader.Name }) {
 		_, warning := r.upToDate(ctx, now, next)
-		r.App.Errorf("%s", warning)
+		r.Errorf("%s", warning)
 	}
 }

@@ -97,7 +97,7 @@ func (p *restartPlan) commit(ctx context.Context, store dcs.Store, w dcs.Write) 
 	ctx, cancel := context.WithTimeout(ctx, session.ViewTimeout)
 	defer cancel()
 	_, err := store.Commit(ctx, dcs.Txn{
-		Guards: []dcs.Guard{{Key: restartPlanKey, Absent: p.version == 0, Version: p.version}}, Writes: []dcs.Write{w},
+		Guards: []dcs.Guard{dcs.Unchanged(restartPlanKey, p.version)}, Writes: []dcs.Write{w},
 	})
 	switch {
 	case errors.Is(err, dcs.ErrRefused):

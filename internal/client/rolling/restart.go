@@ -48,7 +48,7 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 	}
 	left := plan.left(now)
 	if len(left) == 0 && !o.Resume {
-		s.App.Println("No member waits for a restart")
+		s.Println("No member waits for a restart")
 		return nil
 	}
 	if err := r.awaitStartable(ctx, left); err != nil {
@@ -65,7 +65,7 @@ func Restart(ctx context.Context, s *session.Session, o RestartOptions) error {
 		return err
 	}
 	if err := r.restartAll(ctx, plan, o.Request); err != nil {
-		s.App.Printf("Stopped. To continue: %s restart %s --resume\n", s.App.Env.Program, s.Name)
+		s.Printf("Stopped. To continue: %s restart %s --resume\n", s.Env.Program, s.Name)
 		return err
 	}
 	return nil
@@ -100,7 +100,7 @@ func (r *roll) planRestart(ctx context.Context, o RestartOptions) (plan *restart
 		return nil, now, session.Fail("%v. Nothing was restarted", err)
 	}
 	if len(plan.Started) > 0 {
-		r.App.Println("An earlier rolling restart is unfinished. This one replaces it; --resume would continue it instead.")
+		r.Println("An earlier rolling restart is unfinished. This one replaces it; --resume would continue it instead.")
 	}
 	plan.Started = map[events.NodeName]string{}
 	for _, name := range r.names {
@@ -149,10 +149,10 @@ func (r *roll) announce(now round, left []session.Member) error {
 		steps = append(steps, "switch over from "+string(m.Name)+", which restarts it and empties unlogged tables")
 	}
 	if len(steps) > 0 {
-		r.App.Println("Plan: " + strings.Join(steps, "; "))
+		r.Println("Plan: " + strings.Join(steps, "; "))
 	}
 	if warning := now.soleStandbyWarning(left); warning != "" {
-		r.App.Println(warning)
+		r.Println(warning)
 	}
 	return nil
 }
@@ -207,7 +207,7 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 		if m.Name == now.Leader.Name {
 			err = r.stepDown(ctx, m)
 		} else {
-			r.App.Printf("Restarting %s\n", m.Name)
+			r.Printf("Restarting %s\n", m.Name)
 			if reply := session.ReplyOf(r.PostAndWatch(ctx, r.caller, m, "restart", body, r.timeout+2*time.Minute)); reply.Status != http.StatusOK {
 				err = session.Fail("%s did not confirm its restart (%s): see its log", m.Name, reply)
 			}
@@ -218,24 +218,24 @@ func (r *roll) restartAll(ctx context.Context, plan *restartPlan, body []byte) e
 		if now, err = r.awaitHealth(ctx, r.timeout); err != nil {
 			return err
 		}
-		r.App.Printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
+		r.Printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
 	}
 	if err := plan.remove(ctx, r.Store); err != nil {
 		return err
 	}
 	for _, name := range plan.names() {
 		if now.of[name].PendingRestart {
-			r.App.Printf("%s still has parameters that wait for a restart\n", name)
+			r.Printf("%s still has parameters that wait for a restart\n", name)
 		}
 	}
-	r.App.Printf("Success: rolling restart of cluster %s; %s leads\n", r.Name, now.Leader.Name)
+	r.Printf("Success: rolling restart of cluster %s; %s leads\n", r.Name, now.Leader.Name)
 	return nil
 }
 
 // stepDown switches over. It retries if the request is refused, because a standby that was just restarted takes a
 // moment to become synchronous.
 func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
-	r.App.Printf("Switching over from %s\n", leader.Name)
+	r.Printf("Switching over from %s\n", leader.Name)
 	warned := ""
 	return r.retry(ctx, r.timeout, func() (string, error) {
 		now, err := r.makeRound(ctx)
@@ -248,7 +248,7 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 		}
 		candidate, warning := r.upToDate(ctx, now, next)
 		if warning != warned {
-			r.App.Errorf("%s", warning)
+			r.Errorf("%s", warning)
 			warned = warning
 		}
 		request := pyjson.Object()
@@ -257,7 +257,7 @@ func (r *roll) stepDown(ctx context.Context, leader session.Member) error {
 		reply := session.ReplyOf(r.PostAndWatch(ctx, r.caller, leader, "switchover", []byte(request.JSON()), session.AnswerTimeout(now.Cluster)))
 		switch reply.Status {
 		case http.StatusOK:
-			r.App.Println(reply.Text)
+			r.Println(reply.Text)
 			return "", nil
 		case http.StatusPreconditionFailed:
 			return reply.Text, nil

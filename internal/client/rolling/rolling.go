@@ -46,7 +46,7 @@ func newRoll(s *session.Session, timeout string) (*roll, error) {
 		r.timeout = time.Duration(seconds * float64(time.Second))
 	}
 	var err error
-	r.caller, err = s.App.Env.Dial(s.Config.Ctl)
+	r.caller, err = s.Env.Dial(s.Config.Ctl)
 	return r, err
 }
 
@@ -163,7 +163,7 @@ func (r *roll) retry(ctx context.Context, waitLimit time.Duration, try func() (o
 		case waited >= waitLimit:
 			return session.Fail("After %s, %s", waitLimit, open)
 		case waited >= tellAfter:
-			r.App.Println("Waiting: " + open)
+			r.Println("Waiting: " + open)
 			tellAfter *= 2
 		}
 		if err := routines.Wait(ctx, min(max(pollInterval, waited/10), time.Second)); err != nil {
@@ -177,5 +177,5 @@ func (r *roll) confirm(ctx context.Context, force bool, action string) error {
 	if force {
 		return nil
 	}
-	return r.App.Insist(ctx, "Are you sure you want to go on?", "Aborted "+action)
+	return r.Insist(ctx, "Are you sure you want to go on?", "Aborted "+action)
 }

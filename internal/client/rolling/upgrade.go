@@ -25,17 +25,17 @@ func Upgrade(ctx context.Context, s *session.Session, timeout string, force bool
 		return session.Fail("%v. Nothing was upgraded", err)
 	}
 	if len(left) == 0 {
-		s.App.Printf("Nothing to do: no agent of cluster %s has a new binary, or a setting that needs its restart\n", s.Name)
+		s.Printf("Nothing to do: no agent of cluster %s has a new binary, or a setting that needs its restart\n", s.Name)
 	} else if err := r.confirm(ctx, force, "upgrade"); err != nil {
 		return err
 	}
 	for i, m := range left {
 		if err := r.upgradeAgent(ctx, m); err != nil {
-			s.App.Printf("Stopped, with %s left. Run the same command again to continue\n", session.JoinNames(left[i:]))
+			s.Printf("Stopped, with %s left. Run the same command again to continue\n", session.JoinNames(left[i:]))
 			return err
 		}
 	}
-	s.App.Printf("Success: all agents of cluster %s run their installed binaries\n", s.Name)
+	s.Printf("Success: all agents of cluster %s run their installed binaries\n", s.Name)
 	return nil
 }
 
@@ -53,12 +53,12 @@ func (r *roll) planUpgrade(ctx context.Context) (left []session.Member, err erro
 	var steps []string
 	for _, m := range now.LeaderLast(now.All) {
 		if m.Regent == "" {
-			r.App.Printf("%s runs Patroni, and is left out\n", m.Name)
+			r.Printf("%s runs Patroni, and is left out\n", m.Name)
 			continue
 		}
 		switch reply := r.Call(ctx, r.caller, m, http.MethodPost, "upgrade", []byte(`{"check": true}`), checkTimeout); reply.Status {
 		case http.StatusOK:
-			r.App.Printf("%s already runs its installed binary, version %s\n", m.Name, reply.Text)
+			r.Printf("%s already runs its installed binary, version %s\n", m.Name, reply.Text)
 		case http.StatusAccepted:
 			step := "upgrade " + string(m.Name) + " from " + session.Printable(m.Regent) + " to " + reply.Text
 			if _, settings, sameBinary := strings.Cut(reply.Text, restclient.ReplyToApply); sameBinary {
@@ -72,7 +72,7 @@ func (r *roll) planUpgrade(ctx context.Context) (left []session.Member, err erro
 		}
 	}
 	if len(steps) > 0 {
-		r.App.Println("Plan: " + strings.Join(steps, "; "))
+		r.Println("Plan: " + strings.Join(steps, "; "))
 	}
 	return left, nil
 }
@@ -82,7 +82,7 @@ func (r *roll) upgradeAgent(ctx context.Context, m session.Member) error {
 	if _, err := r.awaitHealth(ctx, r.timeout); err != nil {
 		return err
 	}
-	r.App.Printf("Upgrading %s\n", m.Name)
+	r.Printf("Upgrading %s\n", m.Name)
 	began := time.Now()
 	err := r.retry(ctx, r.timeout, func() (string, error) {
 		switch reply := r.Call(ctx, r.caller, m, http.MethodPost, "upgrade", nil, checkTimeout); reply.Status {
@@ -98,7 +98,7 @@ func (r *roll) upgradeAgent(ctx context.Context, m session.Member) error {
 		_, err = r.awaitHealth(ctx, r.timeout)
 	}
 	if err == nil {
-		r.App.Printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
+		r.Printf("%s is healthy again after %.1f s\n", m.Name, time.Since(began).Seconds())
 	}
 	return err
 }

@@ -73,13 +73,13 @@ func (s *Session) StatusOf(ctx context.Context, caller Caller, m Member, waitLim
 // Report prints the result of a request to a member, and reports whether the request was accepted.
 func (s *Session) Report(r Reply, name events.NodeName, action string) bool {
 	if r.Status == 0 || r.Status >= http.StatusBadRequest {
-		s.App.Printf("Failed: %s for member %s, status code=%d, (%s)\n", action, name, r.Status, r.Text)
+		s.Printf("Failed: %s for member %s, status code=%d, (%s)\n", action, name, r.Status, r.Text)
 		if !strings.Contains(r.Text, restclient.ReplyConditionsUnmet) { // an unmet condition is not a failure
-			s.App.NoteFailure()
+			s.NoteFailure()
 		}
 		return false
 	}
-	s.App.Printf("Success: %s for member %s\n", action, name)
+	s.Printf("Success: %s for member %s\n", action, name)
 	return true
 }
 
@@ -106,7 +106,7 @@ func (s *Session) PostAndWatch(
 		for to.Regent != "" && routines.Wait(ctx, ProgressEvery) == nil {
 			if line := doingOf(s.StatusOf(ctx, caller, to, ProgressEvery)); line != "" {
 				unanswered.Reset(timeout)
-				_, _ = fmt.Fprintf(s.App.Env.Err, "%s: %s\n", to.Name, line) // there is nowhere else to say it
+				_, _ = fmt.Fprintf(s.Env.Err, "%s: %s\n", to.Name, line) // there is nowhere else to say it
 			}
 		}
 	})

@@ -45,7 +45,7 @@ func Nested(v dcs.View) (names []string) {
 
 // found refuses a view in which there is no cluster to work on.
 func (s *Session) found(v dcs.View) error {
-	t := s.App.Target
+	t := s.Target
 	_, own := v.Get(dcs.KeyInitialize)
 	switch groups := Nested(v); {
 	case len(groups) > 0 && !own:

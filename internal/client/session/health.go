@@ -32,7 +32,7 @@ func (a *App) Survey(ctx context.Context, c *config.Config, members []events.Mem
 
 // Surveyed is a view with its members' reports.
 func (s *Session) Surveyed(ctx context.Context, c Cluster) health.Cluster {
-	return c.With(s.App.Survey(s.ToCluster(ctx), s.Config, c.Members))
+	return c.With(s.Survey(s.ToCluster(ctx), s.Config, c.Members))
 }
 
 // With combines the view with the members' reports.

@@ -32,8 +32,8 @@ func (a *App) FindClient(name, binDir string) (string, error) {
 // Login returns libpq's parameters for a member: the configuration file's superuser, unless the arguments or libpq's variables
 // name a user. A script that calls patronictl never gets more rights than it had.
 func (s *Session) Login(m Member, user, password, database string) map[string]string {
-	env, pg := s.App.Variable, s.Config.Postgres
-	if s.App.AsPatronictl() || user+env("PGUSER")+env("PGSERVICE") != "" || s.Name != s.Config.Scope || pg.Superuser.Username == "" {
+	env, pg := s.Variable, s.Config.Postgres
+	if s.AsPatronictl() || user+env("PGUSER")+env("PGSERVICE") != "" || s.Name != s.Config.Scope || pg.Superuser.Username == "" {
 		return map[string]string{"host": m.Host, "port": strconv.Itoa(m.Port), "user": user, "password": password, "dbname": database}
 	}
 	params := s.SuperuserLogin(m, cmp.Or(database, env("PGDATABASE"), pg.Database, "postgres"))

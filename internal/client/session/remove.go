@@ -33,7 +33,7 @@ type remains struct {
 
 // RemoveMember removes what is left of a member that is gone for good: its vote, its key and its slots.
 func (s *Session) RemoveMember(ctx context.Context, name events.NodeName, force bool) error {
-	caller, err := s.App.Env.Dial(s.Config.Ctl)
+	caller, err := s.Env.Dial(s.Config.Ctl)
 	if err != nil {
 		return err
 	}
@@ -41,17 +41,17 @@ func (s *Session) RemoveMember(ctx context.Context, name events.NodeName, force 
 	if err != nil {
 		return err
 	}
-	s.App.Printf("To be removed of %s:\n", name)
+	s.Printf("To be removed of %s:\n", name)
 	if r.seat != nil {
-		s.App.Printf("  its place in the store, at %s\n", r.seat.Addr)
+		s.Printf("  its place in the store, at %s\n", r.seat.Addr)
 	}
 	if _, listed := r.cluster.Find(name); listed {
-		s.App.Println("  its key")
+		s.Println("  its key")
 	}
-	s.App.Printf("  its slot and the WAL kept for it, on %s\n", JoinNames(r.others))
+	s.Printf("  its slot and the WAL kept for it, on %s\n", JoinNames(r.others))
 	if !force {
 		question := "Is " + string(name) + " gone for good? To come back it may need a new copy of the data"
-		if err := s.App.Insist(ctx, question, "Aborted remove"); err != nil {
+		if err := s.Insist(ctx, question, "Aborted remove"); err != nil {
 			return err
 		}
 		if r, err = remainsOf(ctx, s, caller, name); err != nil { // the prompt may have been open for long
@@ -64,7 +64,7 @@ func (s *Session) RemoveMember(ctx context.Context, name events.NodeName, force 
 	if err := removeSlots(ctx, s, caller, r); err != nil {
 		return err
 	}
-	s.App.Printf("Success: %s is removed from cluster %s\n", name, s.Name)
+	s.Printf("Success: %s is removed from cluster %s\n", name, s.Name)
 	return nil
 }
 
@@ -166,7 +166,7 @@ func removeFromStore(ctx context.Context, s *Session, r remains) error {
 		if _, err := raft.RemoveMember(within, r.seat.ID, false); err != nil {
 			return RaftFailure(err)
 		}
-		s.App.Printf("%s has no place in the store any more; `regent doctor` says what the rest survives\n", r.name)
+		s.Printf("%s has no place in the store any more; `regent doctor` says what the rest survives\n", r.name)
 	}
 	key := dcs.MemberKey(r.name)
 	kv, listed := r.cluster.Stored.Get(key)
@@ -183,7 +183,7 @@ func removeFromStore(ctx context.Context, s *Session, r remains) error {
 			return Fail("The key of %s may still be there: %v. Repeat the command", r.name, err)
 		}
 	}
-	s.App.Println("Its key is deleted")
+	s.Println("Its key is deleted")
 	return nil
 }
 
@@ -193,13 +193,13 @@ func removeSlots(ctx context.Context, s *Session, caller Caller, r remains) erro
 		leads := m.Name == r.cluster.Leader.Name
 		switch reply := askRemoval(ctx, s, caller, m, r.name, false); {
 		case reply.Status == http.StatusOK, reply.Status == http.StatusNotFound:
-			s.App.Printf("%s: %s\n", m.Name, reply.Text)
+			s.Printf("%s: %s\n", m.Name, reply.Text)
 		case reply.Status == http.StatusNotImplemented && leads:
-			s.App.Printf("The leader %s runs Patroni or an older Regent: "+
+			s.Printf("The leader %s runs Patroni or an older Regent: "+
 				"the slots are dropped within member_slots_ttl, there and then on the standbys\n", m.Name)
 			return nil
 		case reply.Status == http.StatusNotImplemented:
-			s.App.Printf("%s runs Patroni or an older Regent, and drops the slot within member_slots_ttl\n", m.Name)
+			s.Printf("%s runs Patroni or an older Regent, and drops the slot within member_slots_ttl\n", m.Name)
 		case leads:
 			return Fail("The slot of %s may be left on all members: %s: %s. Repeat the command", r.name, m.Name, reply.Text)
 		default:
@@ -224,7 +224,7 @@ func (s *Session) Reachable(ctx context.Context, m Member) (string, error) {
 	}
 	for _, what := range slices.Sorted(maps.Keys(targets)) {
 		within, cancel := context.WithTimeout(ctx, 2*time.Second)
-		err := s.App.Env.Connect(within, targets[what])
+		err := s.Env.Connect(within, targets[what])
 		cancel()
 		if ctx.Err() != nil {
 			return "", ctx.Err()

@@ -20,9 +20,9 @@ import (
 // ViewTimeout bounds one read or write of the store.
 const ViewTimeout = 5 * time.Second
 
-// Session is an open cluster.
+// Session is an App with an open cluster.
 type Session struct {
-	App      *App
+	*App
 	Config   *config.Config
 	Name     string // of the cluster
 	Store    dcs.Store
@@ -73,7 +73,7 @@ func (a *App) OpenConfig(ctx context.Context, c *config.Config, cluster string) 
 
 func (s *Session) Close() {
 	if err := s.Store.Close(); err != nil {
-		s.App.Env.Log.Warn("the store's connection did not close", "err", err)
+		s.Env.Log.Warn("the store's connection did not close", "err", err)
 	}
 }
 
@@ -117,7 +117,7 @@ func (s *Session) Commit(ctx context.Context, t dcs.Txn) error {
 // WriteConfig replaces the dynamic configuration, unless somebody has changed it since c was read.
 func (s *Session) WriteConfig(ctx context.Context, c Cluster, raw []byte) error {
 	err := s.Commit(ctx, dcs.Txn{
-		Guards: []dcs.Guard{{Key: dcs.KeyConfig, Absent: c.Config.Stored() == 0, Version: c.Config.Stored()}},
+		Guards: []dcs.Guard{dcs.Unchanged(dcs.KeyConfig, c.Config.Stored())},
 		Writes: []dcs.Write{dcs.Put(dcs.KeyConfig, raw)},
 	})
 	switch {
@@ -177,7 +177,7 @@ func (s *Session) LookWith(ctx context.Context, early func(Cluster)) (Cluster, e
 	if stale.Stored.Age >= 0 {
 		age = stale.Stored.Age.Round(100*time.Millisecond).String() + " old"
 	}
-	s.App.Env.Log.Warn("The store has no quorum. What follows is one node's copy, " + age)
+	s.Env.Log.Warn("The store has no quorum. What follows is one node's copy, " + age)
 	return *stale, nil
 }
 
@@ -187,16 +187,16 @@ func (s *Session) Follow(ctx context.Context, c *Cluster) bool {
 	if !ok || stores.Describe(to) != c.Move.To {
 		return false
 	}
-	store, err := s.App.OpenConfig(ctx, to, s.Name)
+	store, err := s.OpenConfig(ctx, to, s.Name)
 	if err != nil {
-		s.App.Env.Log.Warn("the store that the cluster was moved to can't be reached", "err", err)
+		s.Env.Log.Warn("the store that the cluster was moved to can't be reached", "err", err)
 		return false
 	}
 	read, cancel := context.WithTimeout(ctx, ViewTimeout)
 	defer cancel()
 	v, err := store.View(read, dcs.Linearizable)
 	if err != nil {
-		s.App.Env.Log.Warn("the store that the cluster was moved to can't be read", "err", err)
+		s.Env.Log.Warn("the store that the cluster was moved to can't be read", "err", err)
 		_ = store.Close() // it was only read
 		return false
 	}

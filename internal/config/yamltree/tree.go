@@ -232,6 +232,9 @@ func (t *Node) Clone() *Node {
 // IsNull reports an absent value or an explicit null.
 func (t *Node) IsNull() bool { return t == nil || t.Kind == Null }
 
+// IsMap reports a mapping.
+func (t *Node) IsMap() bool { return t != nil && t.Kind == Map }
+
 // IsScalar reports a bool, number or string.
 func (t *Node) IsScalar() bool {
 	return t != nil && t.Kind != Null && t.Kind < List

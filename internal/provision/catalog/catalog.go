@@ -14,6 +14,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/pgregent/regent/internal/base/pgclient"
 	"github.com/pgregent/regent/internal/provision/plan"
 	"github.com/pgregent/regent/pgmgr/pgconf"
 )
@@ -197,17 +198,7 @@ func (s *server) rows(ctx context.Context, database, sql string) (rows [][]strin
 			return nil, fmt.Errorf("open the database %s: %w", database, err)
 		}
 	}
-	results, err := s.conn.Exec(ctx, sql).ReadAll()
-	for _, result := range results {
-		for _, values := range result.Rows {
-			var row []string
-			for _, value := range values {
-				row = append(row, string(value))
-			}
-			rows = append(rows, row)
-		}
-	}
-	return rows, err
+	return pgclient.Rows(ctx, s.conn, sql)
 }
 
 // list returns the first column.

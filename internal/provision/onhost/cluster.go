@@ -70,7 +70,7 @@ func onCluster(ctx context.Context, a *session.App, r Request) (State, error) {
 func withFailures(ctx context.Context, s *session.Session, err error) error {
 	for begun := time.Now(); err != nil && time.Since(begun) < 5*time.Second && routines.Pause(ctx, pollEvery); {
 		c, _ := s.View(ctx) // the error stands without it
-		for _, r := range s.App.Survey(ctx, s.Config, c.Members) {
+		for _, r := range s.Survey(ctx, s.Config, c.Members) {
 			if r.Trouble.Code == health.OperationFailing && !r.Answers {
 				return fmt.Errorf("%w\nPostgreSQL on %s is down: %s\n"+
 					"If a parameter is the cause, correct it now: no member that has it would start again",
@@ -120,7 +120,7 @@ func look(ctx context.Context, s *session.Session) (State, error) {
 	for _, m := range c.Members {
 		state.Members = append(state.Members, string(m.Name))
 	}
-	for _, r := range s.App.Survey(ctx, s.Config, c.Members) {
+	for _, r := range s.Survey(ctx, s.Config, c.Members) {
 		if r.Unreachable == "" {
 			state.Answering = append(state.Answering, string(r.Member))
 		}

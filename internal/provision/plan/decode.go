@@ -176,7 +176,7 @@ func (d *decoder) setting(path, name string, n *yamltree.Node, values *Values) {
 	case n.IsScalar():
 		text := strings.TrimSuffix(n.Text, "\n") // a block ends with a line break
 		*values = append(*values, Value{Name: name, Text: text, Line: n.Pos.Line})
-	case n.Kind == yamltree.Map && name != "":
+	case n.IsMap() && name != "":
 		d.add(n.Pos, path, "has no plain value", "check the indentation, and write a name such as auto_explain.log_analyze as one key")
 	default:
 		d.add(n.Pos, path, "has no plain value", "write one, in quotes if it is empty or has signs")

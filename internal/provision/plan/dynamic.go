@@ -34,7 +34,7 @@ var (
 // TreeOf reads a dynamic configuration. Names of parameters get lower case.
 func TreeOf(raw []byte) (Tree, error) {
 	n, err := yamltree.ParseJSON(raw)
-	if err != nil || n.Kind != yamltree.Map {
+	if err != nil || !n.IsMap() {
 		return nil, config.ErrNoMapping
 	}
 	t := Tree{}
@@ -51,7 +51,7 @@ func walk(path string, n *yamltree.Node, visit func(string, *yamltree.Node)) {
 	switch {
 	case wholeKey.MatchString(path):
 		visit(path, n)
-	case n.Kind == yamltree.Map:
+	case n.IsMap():
 		for _, e := range n.Keys {
 			walk(yamltree.JoinPath(path, e.Key), e.Value, visit)
 		}
@@ -133,7 +133,7 @@ func (t Tree) JSON() []byte {
 		}
 		parent := root
 		for _, name := range path[:len(path)-1] {
-			if below := parent.Get(name); below == nil || below.Kind != yamltree.Map {
+			if below := parent.Get(name); !below.IsMap() {
 				parent.Set(name, yamltree.Pos{}, yamltree.NewMap(yamltree.Pos{}))
 			}
 			parent = parent.Get(name)
