@@ -214,6 +214,8 @@ var troubles = []struct {
 	{"slots", Note, "can be ahead", func(w fixture) { w.members[0].Slots = []events.SlotReport{{Name: "cdc", Logical: true}} }},
 	{"slots", Warning, "can be ahead", func(w fixture) {
 		w.members[0].Slots, w.shared.HoldConsumers = []events.SlotReport{{Name: "cdc", Logical: true}}, true
+		set(0, "server_version_num", "170007")(w)
+		w.shared.SynchronousMode = "off"
 	}},
 	{"slots", Warning, "pg2 is delayed and synchronizes slots", func(w fixture) {
 		set(1, "sync_replication_slots", "on")(w)
