@@ -113,7 +113,9 @@ func (o Options) plan(scripts []*Script) (pairs []pair) {
 		agents = []sandbox.Program{sandbox.Regent}
 	}
 	for _, s := range scripts {
-		if o.Row != "" && !slices.Contains(rows, s.Row) && !slices.Contains(rows, s.Name) || o.Pace == Beside && !s.common() {
+		number, _, _ := strings.Cut(s.Name, "-")
+		named := slices.Contains(rows, s.Row) || slices.Contains(rows, s.Name) || s.ofTable && slices.Contains(rows, number)
+		if o.Row != "" && !named || o.Pace == Beside && !s.common() {
 			continue
 		}
 		stores := o.Stores

@@ -102,3 +102,11 @@ func TestEveryRowChecksWhatTheOperatorIsTold(t *testing.T) {
 		}
 	}
 }
+
+func TestARowIsChosenByTheNumberInItsName(t *testing.T) {
+	for row, want := range map[string]int{"23": 1, "03": 1, "3": 1, "23,24": 2} {
+		if pairs := (Options{Row: row, Stores: []sandbox.StoreKind{sandbox.Etcd3Store}}).plan(scripts(t)); len(pairs) != want {
+			t.Errorf("%s chooses %d scripts, want %d", row, len(pairs), want)
+		}
+	}
+}
