@@ -136,8 +136,7 @@ func upgradeCommand(app *session.App) *cobra.Command {
 		Long: "Make the agent that runs on this host with CONFIG re-execute the installed binary, as SIGUSR2 does. The\n" +
 			"process id stays the same, the keeper and PostgreSQL keep running, and the leader does not change. If the new\n" +
 			"binary does not run, or rejects CONFIG or the dynamic configuration, the old agent continues, and the command\n" +
-			"prints the reason. Run it as the agent's user, or as root. The exit code is 3 if CONFIG leads to no running\n" +
-			"agent, 4 if the agent is busy and you should try again, and 1 for any other failure.\n\n" +
+			"prints the reason. Run it as the agent's user, or as root.\n\n" +
 			"With --rolling you can upgrade all members from any host. All binaries are checked first. Then the agents are\n" +
 			"upgraded one at a time, the leader's last. The command stops at the first member that does not become healthy\n" +
 			"again. After that, or after Ctrl-C, run it again to continue. Restart witnesses by hand.\n\n" +
@@ -145,14 +144,7 @@ func upgradeCommand(app *session.App) *cobra.Command {
 			"new binary nor such a setting is left alone.",
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			err := daemon.RequestUpgrade(cmd.Context(), configPath(cmd, args), cmd.OutOrStdout())
-			switch {
-			case errors.As(err, new(daemon.NoAgentError)):
-				return &session.ExitError{Code: 3, Err: err}
-			case errors.Is(err, daemon.ErrBusy):
-				return &session.ExitError{Code: 4, Err: err}
-			}
-			return err
+			return daemon.RequestUpgrade(cmd.Context(), configPath(cmd, args), cmd.OutOrStdout())
 		},
 	}
 	cli.AddUpgrade(app, cmd)

@@ -122,7 +122,7 @@ func TestUpgradeTakesItsFileLikeOtherCommands(t *testing.T) {
 	for _, args := range [][]string{{"upgrade", missing}, {"upgrade", "-c", missing}, {"-c", missing, "upgrade"}} {
 		var out strings.Builder
 		env := session.Env{Program: "regent", Out: &out, Err: &out}
-		if code := run(t.Context(), env, "regent", args); code != 3 || !strings.Contains(out.String(), missing) {
+		if code := run(t.Context(), env, "regent", args); code != 1 || !strings.Contains(out.String(), missing) {
 			t.Errorf("%q: exit code %d: %s", args, code, out.String())
 		}
 	}

@@ -38,17 +38,16 @@ fi
 upgrade_agent() {
 	for _ in $(seq 60); do
 		said=$(/usr/bin/regent upgrade /etc/regent/patroni.yml 2>&1) && return
-		case $? in
-		# The unit has another configuration file. systemd before 252 knows no --kill-whom.
-		3)
-			systemctl kill --signal=SIGUSR2 --kill-who=main regent.service
-			return
-			;;
-		4) sleep 1 ;;
+		case $said in
+		*'not now: '*) sleep 1 ;;
 		*) break ;;
 		esac
 	done
-	echo "$said" >&2
+	case $said in
+	*'the agent (pid'* | *'the new binary'*) echo "$said" >&2 ;;
+	# The unit has another configuration file. systemd before 252 knows no --kill-whom.
+	*) systemctl kill --signal=SIGUSR2 --kill-who=main regent.service ;;
+	esac
 }
 
 if [ -d /run/systemd/system ]; then

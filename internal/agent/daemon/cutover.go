@@ -161,7 +161,7 @@ func (d *daemon) handleSignalsWhileSuspended(ctx context.Context, signals <-chan
 			case syscall.SIGHUP:
 				_ = notifier.Reloaded() // the next run reads the file
 			case syscall.SIGUSR2:
-				agent.Tell(d.lock.Waiting(), fmt.Sprintf("%v: %v", ErrBusy, errSuspended))
+				agent.Tell(d.lock.Waiting(), "not now: "+errSuspended.Error())
 			default:
 				d.asked = sig
 				return

@@ -138,7 +138,7 @@ func (d *daemon) upgrades(ctx context.Context, a *agent.Agent, stop context.Canc
 		next, err := d.checkInstalled(ctx)
 		if err == nil {
 			if why := upgradeBlocker(a.Snapshot()); why != "" {
-				err = fmt.Errorf("%w: %s: try again", ErrBusy, why)
+				err = fmt.Errorf("not now: %s: try again", why)
 			}
 		}
 		if err == nil {

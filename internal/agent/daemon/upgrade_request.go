@@ -9,7 +9,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"strings"
 	"syscall"
 	"time"
 
@@ -18,33 +17,25 @@ import (
 	"github.com/pgregent/regent/internal/config"
 )
 
-// NoAgentError means that the configuration leads to no running agent, so none was asked.
-type NoAgentError struct{ error }
-
-// ErrBusy means that the agent has put the request off. Its refusal begins with this text.
-var ErrBusy = errors.New("not now")
-
 // RequestUpgrade asks the agent that runs with the configuration at path to re-execute itself. It waits until the
 // new binary serves, and prints its version to out.
 func RequestUpgrade(ctx context.Context, path string, out io.Writer) error {
 	c, err := config.Load(path, os.Environ())
 	if err != nil {
-		return NoAgentError{err}
+		return err
 	}
 	holder, err := agent.FindHolder(ctx, c.Postgres.DataDir)
 	if err != nil {
-		return NoAgentError{fmt.Errorf("upgrade: %w", err)}
+		return fmt.Errorf("upgrade: %w", err)
 	}
 	defer func() { _ = holder.Close() }()
 	if err := syscall.Kill(holder.PID, syscall.SIGUSR2); err != nil {
 		return fmt.Errorf("upgrade: signal the agent (pid %d): %w: run this as the agent's user", holder.PID, err)
 	}
 	refusal, err := holder.Wait(ctx, takenWithin)
-	switch why, busy := strings.CutPrefix(refusal, ErrBusy.Error()); {
+	switch {
 	case err != nil:
 		return fmt.Errorf("upgrade: the agent (pid %d) doesn't answer: look at its log: %w", holder.PID, err)
-	case busy:
-		return fmt.Errorf("upgrade: the agent (pid %d) keeps running the old binary: %w%s", holder.PID, ErrBusy, why)
 	case refusal != "":
 		return fmt.Errorf("upgrade: the agent (pid %d) keeps running the old binary: %s", holder.PID, refusal)
 	}

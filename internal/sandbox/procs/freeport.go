@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The code below finds TCP ports for the servers of tests and sandboxes, several of which may run at once. A port is
+// Several tests and sandboxes may need TCP ports for their servers at once. So a port is
 // reserved by binding a socket in Linux's abstract namespace, which disappears with its process. So two processes never
 // pick the same port, even while no server listens on it.
 

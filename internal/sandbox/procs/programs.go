@@ -11,9 +11,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The code below finds PostgreSQL's binaries for code that starts servers without a configuration file: tests, the
-// demo and the chaos tools. Agents don't use it.
-
 // ChosenPostgres is the environment variable that names the directory of the binaries. scripts/postgres-server.sh prints such a
 // directory for each version.
 const ChosenPostgres = "REGENT_POSTGRES"
