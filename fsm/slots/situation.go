@@ -93,13 +93,16 @@ func (s *Situation) Ignores(slot events.SlotState) bool {
 	return slices.ContainsFunc(s.Settings.IgnoreSlots, func(m events.SlotMatch) bool { return m.Matches(slot) })
 }
 
-// Local names a primary's logical slots that nothing copies to the standbys, and that the settings don't excuse. PostgreSQL makes
-// and drops those that begin with pg_ by itself, for a subscriber's first copy of a table.
+// Local names a primary's logical slots that are not permanent, and that ignore_slots doesn't name. An entry that says nothing
+// matches every slot, but may be a typing error. Even with the failover property a slot may have only a temporary copy.
 func (s *Situation) Local() (names []string) {
 	for _, slot := range s.Postgres.Slots {
-		read := slot.Type == events.SlotLogical && !slot.Lost && !strings.HasPrefix(slot.Name, "pg_")
-		copied := slot.Failover && s.Postgres.SyncsSlots || Named(s.Settings.Slots, slot.Name)
-		if read && !copied && s.Settings.UseSlots && !s.Postgres.InRecovery && !s.Ignores(slot) {
+		excused := slices.ContainsFunc(s.Settings.IgnoreSlots, func(m events.SlotMatch) bool {
+			return m != events.SlotMatch{} && m.Matches(slot)
+		})
+		firstCopy := strings.HasPrefix(slot.Name, "pg_") && strings.Contains(slot.Name, "_sync_") // of a subscriber's table
+		read := slot.Type == events.SlotLogical && !slot.Lost && !firstCopy
+		if read && s.Settings.UseSlots && !s.Postgres.InRecovery && !excused && !Named(s.Settings.Slots, slot.Name) {
 			names = append(names, slot.Name)
 		}
 	}

@@ -46,5 +46,5 @@ func MissingSlots(m events.Member) (n int) {
 // StaysBehind says why a switchover is refused while the primary has logical slots that are not permanent.
 func StaysBehind(slots []string) string {
 	return "the logical slot " + strings.Join(slots, ", ") + " is not permanent, so its consumer would miss changes; " +
-		"name it in `slots` or `ignore_slots`, or give --drop-slots"
+		"add it to `slots` or `ignore_slots`, or run `regent switchover --drop-slots`"
 }

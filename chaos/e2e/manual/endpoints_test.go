@@ -69,7 +69,7 @@ var endpoints = []endpoint{
 	{route: "POST switchover", does: "Switch over to another member. The leader must be running.",
 		body: []field{{"leader", "string", "the current leader"}, {"candidate", "string", "the new leader (default: any candidate)"}, atTime,
 			{"site", "string", "choose the new leader in this [site](../sites.md); ignored if there is a `candidate`, or no member has a site"},
-			{"drop_slots", "boolean", "switch over even if the candidate lacks permanent slots"}}, answers: ofLeader},
+			{"drop_slots", "boolean", "switch over even if the candidate lacks slots"}}, answers: ofLeader},
 	{route: "DELETE switchover", does: "Cancel the scheduled switchover.",
 		answers: []answer{{200, "cancelled"}, {404, "none is scheduled"}, {409, "it has changed meanwhile"}}},
 	{route: "POST failover", does: "Force the promotion of a member, even without a leader. Transactions that it has not received are lost.",

@@ -156,7 +156,9 @@ func (n *network) losePoolsHost() {
 	leader := n.leader("pg1")
 	n.say("app", "systemctl kill --signal STOP regent-pool@shop regent-pgbouncer@shop")
 	begun := time.Now()
-	n.expect(leader, "regent switchover --force; journalctl -u regent | grep 'did not pause in time'", "Successfully")
+	// On a slow host the leader has already hung up on it.
+	n.expect(leader, "regent switchover --force; journalctl -u regent | grep -E 'pooler (did not pause in time|is not connected)'",
+		"Successfully")
 	n.Logf("a switchover beside a silent pool took %.1f s", time.Since(begun).Seconds())
 	err := n.machine("app").Unplug()
 	if err == nil {

@@ -84,7 +84,11 @@ func (m *Meter) Write(p *Page, s *fsm.State, now events.Instant) {
 		"How much longer this member may lead without another renewal of its lease, 0 if it doesn't lead.", Seconds(left))
 	m.writeJournal(p, s)
 	writeArchive(p, s.Postgres.State.Archive, time.Now())
-	writeSlots(p, health.SlotsOf(s))
+	local := s.LocalSlots()
+	if len(s.Peers()) == 0 { // there is no failover
+		local = nil
+	}
+	writeSlots(p, health.SlotsOf(s), local)
 	pg := s.Postgres.State
 	p.Add(Gauge, "regent_apply_delay_seconds", "recovery_min_apply_delay of a delayed replica, 0 otherwise.", Seconds(pg.ApplyDelay))
 	p.Add(Gauge, "regent_replay_delayed", "Value is 1 if replay waits for that delay to pass, 0 otherwise.", Flag(pg.ReplayDelayed))

@@ -54,7 +54,7 @@ func switchoverCommand(a *session.App) *cobra.Command {
 	f.StringVar(&m.scheduled, "scheduled", "", "`TIME` of the switchover (default: now)")
 	f.StringVar(&m.site, "site", "", "promote any healthy member of the site with this `NAME`")
 	f.BoolVar(&m.dryRun, "dry-run", false, "say who would be chosen, why, and the outage to expect; change nothing")
-	f.BoolVar(&m.dropSlots, "drop-slots", false, "switch over even if the candidate lacks permanent slots; their consumers miss changes")
+	f.BoolVar(&m.dropSlots, "drop-slots", false, "switch over even if the candidate lacks slots; their consumers miss changes")
 	leaderChangeFlags(cmd, &m)
 	cmdline.TargetFlags(a, cmd)
 	return cmd
