@@ -214,6 +214,6 @@ promtool query instant http://localhost:9090 regent_certificate_expiry_timestamp
 	n.say("admin", "regent init shop --remove pg4")                       // no new host takes its place
 	n.play("restore#when-all-hosts-are-lost")
 	n.expectAllRows()
-	n.await("pg1", "test $(regent list | grep -c streaming) = 2; regent show-config | grep 'work_mem: 7MB'")
+	n.await("pg1", "test $(regent list | grep -c streaming) = 2; ! regent show-config | grep 'work_mem: 7MB'") // the plan lacks it
 	n.expectNoComplaint("pg1", "pg2", "pg3")
 }
