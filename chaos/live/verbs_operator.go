@@ -21,6 +21,9 @@ func operatorVerbs() []Verb {
 	return []Verb{
 		{Form: "switchover from NODE to NODE", Doc: "Runs `regent switchover`, which must succeed.",
 			do: switchover},
+		{Form: "switchover from NODE to NODE without its slots", Doc: "Runs `regent switchover --drop-slots`.", do: func(c call) error {
+			return c.regent(c.ctx, "switchover", "--leader", c.node.Name(), "--candidate", c.other.Name(), "--drop-slots", "--force", scope)
+		}},
 		{Form: "ask for a switchover from NODE to NODE",
 			Doc: "The same, but the command may fail.",
 			do:  func(c call) error { return unlessRefused(switchover(c)) }},

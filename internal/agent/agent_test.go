@@ -199,7 +199,7 @@ func TestSwitchoverByRequest(t *testing.T) {
 	if err != nil {
 		t.Fatalf("make a slot by hand: %v: %s", err, out)
 	}
-	if err := primary.agent.Submit(events.SwitchoverRequested{ID: "1", From: primary.name, To: to.name}); err != nil {
+	if err := primary.agent.Submit(events.SwitchoverRequested{ID: "1", From: primary.name, To: to.name, DropSlots: true}); err != nil {
 		t.Fatal(err)
 	}
 	to.await("lead", leading)

@@ -73,6 +73,7 @@ func TestAStoppedConsumerSurvivesASwitchoverAndBack(t *testing.T) {
 	w := newSlotStory(t, threeRegents(17))
 	first := w.copied()
 	second := w.others(first)[0]
+	w.must(first.PatchConfig(w.ctx, `{"ignore_slots":[{"name":"own"}]}`)) // otherwise a switchover is refused
 	w.run(first.DSN(), "SELECT pg_create_logical_replication_slot('own', 'test_decoding', failover => true)")
 	w.await("a slot that is not in slots is synchronized", func() error {
 		w.run(first.DSN(), "SELECT pg_replication_slot_advance('own', pg_current_wal_lsn())")
