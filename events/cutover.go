@@ -78,6 +78,8 @@ type Findings struct {
 	Way string `json:"way,omitempty"`
 	// InitDB are the initdb options that make the new data directory match the old one.
 	InitDB []string `json:"initdb,omitempty"`
+	// NeedsHold is set if the operator has to prepare the archive before an upgraded cluster opens.
+	NeedsHold bool `json:"needs_hold,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`
 	// Estimate is set by an upgrade's primary, unless that could not measure.

@@ -115,6 +115,8 @@ type Config struct {
 	AcceptGap bool
 	// AfterRecovery is SQL that a restore runs on the recovered data, before anybody can log in. It may have passwords.
 	AfterRecovery string
+	// Unsubscribed, if set, has the subscriptions disabled at that time too, and is told those that were enabled.
+	Unsubscribed func(names []string) `json:"-"`
 	// PostBootstrap is a command line to run on a new cluster. Users are roles to create in it.
 	PostBootstrap string
 	Users         []User

@@ -253,6 +253,13 @@ func settleRoles(ctx context.Context, conn *pgconn.PgConn, cfg Config) error {
 	if err := conn.Exec(ctx, "BEGIN;"+cfg.AfterRecovery).Close(); err != nil {
 		return err
 	}
+	if cfg.Unsubscribed != nil {
+		names, err := QueryColumn(ctx, conn, "UPDATE pg_catalog.pg_subscription SET subenabled = false WHERE subenabled RETURNING subname")
+		if err != nil {
+			return err
+		}
+		cfg.Unsubscribed(names)
+	}
 	return errors.Join(ensureRole(ctx, conn, cfg.Superuser, "SUPERUSER LOGIN"), conn.Exec(ctx, "COMMIT").Close())
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -124,10 +125,14 @@ func (m *Restorer) RestoreBackup(
 	if cfg.AfterRecovery, unknown = m.presentPasswords(ctx, old); unknown != nil && o.By != "" && !o.Held {
 		return made, refusePasswords(unknown)
 	}
-	cfg.AfterRecovery += ";UPDATE pg_catalog.pg_subscription SET subenabled = false" // they would skip what the restore has undone
+	var disabled []string
+	cfg.Unsubscribed = func(names []string) { disabled = append(disabled, names...) }
 	r, err := m.recoverBackup(ctx, cfg, plan, recovery, o, g)
 	if err != nil {
 		return made, err
+	}
+	if len(disabled) > 0 {
+		r.warn("the subscriptions " + strings.Join(disabled, ", ") + " are disabled, because they would skip what the restored data lacks")
 	}
 	switch {
 	case o.By == "" && r.gap == "":

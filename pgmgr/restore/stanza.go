@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 	"github.com/pgregent/regent/pgmgr/script"
 )
 
@@ -30,9 +30,6 @@ func asArchivePush(command string) (backRestLine, bool) {
 	}
 	return parseBackRest(slices.DeleteFunc(words, func(w string) bool { return strings.HasSuffix(w, "%p") }), "archive-push")
 }
-
-// discards matches the usual commands that archive nothing.
-var discards = regexp.MustCompile(`^\s*((/usr)?/bin/)?(true|:|exit 0|cd \.)\s*$`)
 
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
 func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
@@ -52,11 +49,12 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	case direct:
 		m.checkOnlyWriter(ctx, b, f)
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
-	case discards.MatchString(command):
+	case pgconf.KeepsNothing(command):
 	case !held:
 		f.Refuse("the new version's WAL would mix with the old version's in the archive: give --hold, and prepare an archive " +
 			"for it before --open (pgBackRest: stanza-upgrade)")
 	default:
+		f.NeedsHold = true
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +
 			"restore_command is left out until --finish")
 	}

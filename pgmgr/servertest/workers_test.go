@@ -98,6 +98,7 @@ func (n *node) awaitFed(p publisher) {
 }
 
 func TestASubscriptionRestsDuringAnUpgradeAndGoesOnWhereItWas(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	upgradeASubscriber(t, 15, 17)
 }
@@ -205,6 +206,7 @@ func TestNoWorkerRunsWhileRestoredDataIsRecovered(t *testing.T) {
 	p.wantNoWorkerRan(p.Config().DataDir)
 	p.must("begin a later timeline", p.PrepareToLead(p.ctx(), made.System, made.Timeline+1))
 	p.wantNoWorkerRan(p.Config().DataDir)
+	wantFinding(t, []string{made.Result}, "idle are disabled")
 	if enabled := p.startPrimary().sql("SELECT subenabled::text FROM pg_subscription"); enabled != "false" {
 		t.Errorf("the restored subscription is enabled: %s", enabled)
 	}

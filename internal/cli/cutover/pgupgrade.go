@@ -73,8 +73,11 @@ func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error
 	p.From.Major, p.From.BinDir, p.To.Major, p.To.BinDir = found.From, found.BinDir, found.To, p.Upgrade.BinDir
 	p.Upgrade.Transfer, p.Upgrade.InitDB = found.Way, found.InitDB
 	if p.Hold && p.Links() && len(p.Members) == 1 {
-		return session.Fail("--link uses up the old data, and there is no standby, so --hold could not be reverted: leave one of them out. " +
-			"Nothing was changed")
+		const final = "--link uses up the old data, and there is no standby, so --hold could not be reverted"
+		if !found.NeedsHold {
+			return session.Fail("%s: leave one of them out. Nothing was changed", final)
+		}
+		s.Printf("  Note: %s\n", final)
 	}
 	for _, slot := range found.Slots {
 		if !slices.ContainsFunc(p.Members, func(n events.NodeName) bool { return events.SlotName(n) == slot }) {

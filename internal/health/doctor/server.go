@@ -9,6 +9,7 @@ import (
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/pgmgr"
+	"github.com/pgregent/regent/pgmgr/pgconf"
 )
 
 // serverReport is what one PostgreSQL says of itself.
@@ -136,9 +137,12 @@ func (e *exam) archiving() string {
 		case command+set["archive_library"] == "":
 			e.say(Warning, "archive_mode is on and archive_command is empty on %s: while it leads, WAL piles up", m.Name).
 				then("set archive_command, or archive_mode to off")
-		case slices.Contains([]string{"true", "/bin/true", "/usr/bin/true", ":", "cd ."}, command):
+		case pgconf.KeepsNothing(command):
 			e.say(Note, "archive_command keeps nothing on %s", m.Name).then("set up backups (docs/backup.md)")
 		}
+	}
+	if slices.ContainsFunc(e.problems, func(p health.Problem) bool { return p.Code == health.ArchiveUnusable }) {
+		e.say(Note, "archiving is on, but a member can't run its archive_command").then("see the finding archive-unusable")
 	}
 	return "archiving is on, and keeps up"
 }
