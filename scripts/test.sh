@@ -39,9 +39,9 @@ export KUBECONFIG=/dev/null
 
 readonly P=${P:-2}
 # The cheap sections come first, so that most mistakes show within minutes.
-readonly GATE=(setup build architecture generated lint unit compatibility long keeper postgres failures clusters)
+readonly GATE=(setup build architecture generated lint unit compatibility long postgres failures clusters)
 # scripts/test-all.sh runs the tests of these, in parts.
-readonly BEYOND_THE_GATE=(pure race mutants consumer migration production live versions)
+readonly BEYOND_THE_GATE=(pure race keeper mutants consumer migration production live versions)
 readonly CHECK=(vet architecture changed)
 readonly LOGS=bin/test
 started=$SECONDS
@@ -262,15 +262,15 @@ skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo rep
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
 
 # The short tests that no other section of the gate covers: under the race detector where there is concurrency.
-# That of chaos/e2e belongs to cluster tests, which are not short.
+# That of chaos/e2e belongs to cluster tests, which are not short. Many tests wait, so one more package runs than there are cores.
 section_unit() {
 	local -a raced plain
 	mapfile -t raced < <(concurrent | except "${RACED[@]}" ./chaos/e2e/...)
 	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
-	tests hide -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
+	tests hide -p "$((P + 1))" -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
 	# The race detector lets each of the many binaries sleep for a second at its end.
 	if [[ -z "${REGENT_TEST_ALL:-}" ]]; then export GORACE="atexit_sleep_ms=50 ${GORACE:-}"; fi
-	CGO_ENABLED=1 tests hide -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
+	CGO_ENABLED=1 tests hide -p "$((P + 1))" -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
 }
 section_pure() {
 	WRAPPER="nice -n 19 env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" -skip "^(${REGENT_TEST_ENUMERATIONS:-})\$" "${PURE[@]}"
@@ -322,12 +322,12 @@ section_race() {
 	CGO_ENABLED=1 go list -race -export -test "${RACED[@]}" >/dev/null
 	CGO_ENABLED=1 tests "$(skips)" -race -count=1 -timeout "$TIMEOUT" "${RACED[@]}"
 }
-# The section pure gets the CPU time that the section race leaves.
+# The section pure gets the CPU time that the sections race and keeper leave.
 section_long() {
 	local code=0
-	go list -export -test "${PURE[@]}" >/dev/null
+	go list -export -test "${PURE[@]}" ./pgmgr/keeper >/dev/null
 	section_pure &
-	section_race || code=1
+	{ section_race && section_keeper; } || code=1
 	wait $! && return "$code"
 }
 section_keeper() { alone ./pgmgr/keeper; }
@@ -464,7 +464,7 @@ run_section() {
 	if [[ -s "$REASONS" ]]; then cat "$REASONS"; else tail -n 40 "$OUTPUT" | cut -c 1-300; fi
 	head -n 15 "$LEFT" | cut -c 1-300
 	cp "$OUTPUT" "$REGENT_TEST_KEEP/$section.log"
-	if [[ " ${GATE[*]} ${CHECK[*]} pure race mutants consumer migration production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
+	if [[ " ${GATE[*]} ${CHECK[*]} pure race keeper mutants consumer migration production " == *" $section "* ]]; then echo "repeat the section: $(tier)make test ARGS=$section"; fi
 	summarize
 	printf '\nFAILED: %s (%d s)\n' "$section" $((SECONDS - started))
 	exit 1

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -11,6 +12,7 @@ import (
 
 // Timeline 2 was begun by a member that ended before it had archived anything, and its successor took number 3.
 func TestARestoreGoesBeyondATimelineThatTheArchiveLacks(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	origin, archive, backup := archived(t)
 	heir := replicaOf(t, "heir", origin)

@@ -221,6 +221,7 @@ func TestAMethodThatCreatesAClusterRestoresNothing(t *testing.T) {
 }
 
 func TestARestoreBesideProductionChangesNothingOfIt(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	s := newShop(t, "link-all=y\narchive-async=y\ndelta=y")
 	s.sql("ALTER SYSTEM SET external_pid_file = " + pgconf.QuoteLiteral(s.work+"/pid"))

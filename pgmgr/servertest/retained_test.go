@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/keeper"
@@ -145,6 +146,7 @@ func (h *retainHost) wantOld(when string) {
 }
 
 func TestTheOldDataComesBackFromWhateverARestoreHasLeft(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	bin := fakePostgres(t)
 	outside := func(h *retainHost) {

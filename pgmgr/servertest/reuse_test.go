@@ -378,6 +378,7 @@ func (p upgradePair) interruptions(n *node) {
 }
 
 func TestLinksAreUndoneOnlyBeforeTheFirstStart(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := beforeUpgrade(t, 15, 17)
 	oldBin, before := a.Config().BinDir, a.content()

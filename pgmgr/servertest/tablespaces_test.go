@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -47,6 +48,7 @@ func (n *node) wantSpaced(rows string) {
 }
 
 func TestACopyWithATablespaceIsMadeAnew(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	from := a.withTablespace()

@@ -19,6 +19,7 @@ import (
 )
 
 func TestWALIsReadAsPgWaldumpReadsIt(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	c, err := a.Control(a.ctx())
