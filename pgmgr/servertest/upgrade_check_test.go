@@ -32,7 +32,8 @@ func upgradable(t *testing.T, apart bool) *node {
 
 func (n *node) checkUpgradeTo(major int, primary bool) events.Findings {
 	n.t.Helper()
-	f := n.CheckUpgrade(n.ctx(), "new", events.UpgradeOptions{BinDir: pgtest.BinDirOf(n.t, major), DropSlots: true}, primary)
+	// An archive_command that is not pgBackRest's needs the hold.
+	f := n.CheckUpgrade(n.ctx(), "new", events.UpgradeOptions{BinDir: pgtest.BinDirOf(n.t, major), DropSlots: true, Held: true}, primary)
 	n.must("scrap", n.ScrapUpgrade(n.ctx(), "new"))
 	return f
 }
