@@ -331,13 +331,7 @@ section_long() {
 	wait $! && return "$code"
 }
 section_keeper() { alone ./pgmgr/keeper; }
-# Of the tests on single servers, the gate has those on who may write and when data is removed. `make qualify` has all.
-section_postgres() {
-	local names
-	names=$(sed -nE 's/^func (Test\w+)\(.*/\1/p' pgmgr/servertest/{archive_rule,bootstrap,diverged,divergence,gone,held,hidden,identity,idletail}_test.go \
-		pgmgr/servertest/{interrupt,leftover,lifecycle,not_diverged,promote,rewind_interrupted,stalled,syncnames,undeletable,unknown_inputs,unreplayed}_test.go)
-	alone -run "^(${names//$'\n'/|})\$" ./pgmgr/servertest
-}
+section_postgres() { alone ./pgmgr/servertest; }
 
 # clusters runs the named tests of each package, one at a time, in AT_ONCE packages at a time. In CI each of them must run.
 clusters() { # clusters ./PACKAGE TEST… [./PACKAGE TEST…]…

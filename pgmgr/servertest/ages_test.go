@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 )
 
 func TestAgesNameTheOldestDatabase(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.startPrimary()
@@ -27,6 +29,7 @@ func TestAgesNameTheOldestDatabase(t *testing.T) {
 }
 
 func TestAgesNameWhatHoldsVacuumBack(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("wal_level", "logical")

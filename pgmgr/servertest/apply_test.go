@@ -3,9 +3,12 @@ package servertest
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 func TestWhetherCommitsWaitForTheReplayIsSeen(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("synchronous_commit", "remote_apply")

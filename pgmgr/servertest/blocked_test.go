@@ -56,6 +56,7 @@ func TestALockThatHoldsUpTheAgentIsNoFaultOfTheServer(t *testing.T) {
 }
 
 func TestAServerIsObservedAndReloadedWhileItsKeeperDoesNotRun(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	ks, err := a.k.Status(a.ctx())
@@ -70,6 +71,7 @@ func TestAServerIsObservedAndReloadedWhileItsKeeperDoesNotRun(t *testing.T) {
 
 // Nobody can log in to any database, because a shared catalog is damaged.
 func TestARefusalByPgHbaIsNoSignOfWork(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	hba := filepath.Join(a.Config().RunDir, "hba")

@@ -40,6 +40,7 @@ func (n *node) likeDebian() *node {
 }
 
 func TestAConfigurationApartFromTheDataServesThroughTheMembersLife(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := apartNode(t, "a", pgtest.DataDir(t)).likeDebian().startPrimary()
 	if got := a.sql("SELECT current_setting('work_mem') || current_setting('config_file') || current_setting('hba_file')"); got !=
@@ -114,6 +115,7 @@ func (n *node) adoptOn(conf string) {
 }
 
 func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)
@@ -144,6 +146,7 @@ func TestAStandbyThatReadsOtherFilesIsRestartedToFollow(t *testing.T) {
 
 // A server that was started by hand may read files that this agent does not write.
 func TestAServerThatReadsOtherFilesWaitsForARestart(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	cfg := a.Config()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 )
 
@@ -22,6 +23,7 @@ func (n *node) write(name, content string) {
 }
 
 func TestOriginalConfigurationIsKeptAndIncluded(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.write("postgresql.conf", a.file("postgresql.conf")+"\nwork_mem = '7MB'\nprimary_conninfo = 'host=old'\n")
@@ -63,6 +65,7 @@ func TestRecoverySettingsOfAlterSystemDoNotWin(t *testing.T) {
 }
 
 func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.must("write", first(a.WriteConfig(a.ctx(), pgmgr.RolePrimary, nil)))
@@ -87,6 +90,7 @@ func TestHBAReplacesTheFileOnlyWhenConfigured(t *testing.T) {
 
 // A running server only logs that it did not reload the rules, so the agent must report them.
 func TestBrokenRulesAreToldBeforeTheyKeepTheServerFromStarting(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	cfg := a.Config()
@@ -105,6 +109,7 @@ func TestBrokenRulesAreToldBeforeTheyKeepTheServerFromStarting(t *testing.T) {
 func first[T any](_ T, err error) error { return err }
 
 func TestWriteConfigNeedsACluster(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := emptyNode(t, "a")
 	a.wantClass("write", first(a.WriteConfig(a.ctx(), pgmgr.RoleReplica, nil)), pgmgr.ErrRefused)
@@ -114,6 +119,7 @@ func TestWriteConfigNeedsACluster(t *testing.T) {
 }
 
 func TestReconfigureKeepsTheFolders(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	cfg := a.Config()
@@ -139,6 +145,7 @@ func TestDirectoryOfAnotherVersionIsBroken(t *testing.T) {
 }
 
 func TestTimelineHistoryForTheStore(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	if l, err := a.TimelineHistory(1); err != nil || len(l) != 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 )
@@ -24,6 +25,7 @@ func (n *node) rules(lines ...string) {
 
 // The next configuration fixes a broken one, although the server accepts no login meanwhile.
 func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
@@ -49,6 +51,7 @@ func TestAConfigurationIsCorrectedOnAServerThatRefusesTheAgent(t *testing.T) {
 
 // The agent works whatever defaults are set for other sessions.
 func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)
@@ -96,6 +99,7 @@ func TestSettingsOfSessionsDoNotReachTheAgent(t *testing.T) {
 
 // A monitoring session that the server has ended is opened again, at once.
 func TestAnEndedMonitoringSessionIsReplaced(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.observe()
@@ -108,6 +112,7 @@ func TestAnEndedMonitoringSessionIsReplaced(t *testing.T) {
 // A start does not wait longer for a server that rejects all logins. A server that cannot come up with its
 // configuration gets the next one.
 func TestAStartTakesTheConfigurationThatChangesMeanwhile(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.rules("local all nobody trust")
@@ -166,6 +171,7 @@ func TestARestoresSignalFileIsGoneFromAPrimary(t *testing.T) {
 
 // As with PostgreSQL 12, which reads primary_conninfo at its start only.
 func TestAReplicaIsRestartedToFollowWhereAReloadDoesNotDo(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b, c := replicaOf(t, "b", a), replicaOf(t, "c", a)

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -28,6 +29,7 @@ $ca -gencrl -out revoked.crl
 for name in empty revoked; do mkdir $name; cp $name.crl $name/$(openssl crl -hash -noout -in $name.crl).r0; done`
 
 func TestTheAgentAcceptsTheServersThatLibpqAccepts(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	pgtest.Tool(t, "openssl", "/usr/bin/openssl")
 	a, dir := newNode(t, "a"), pgtest.SocketDir(t)

@@ -12,6 +12,7 @@ import (
 )
 
 func TestConfigurationFilesAreChangedInPlaceInADirectoryThatIsNotWritable(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("root, who may run the short tests, can write every directory")

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
 func TestQuestionsAboutProcessesWriteNoTemporaryFile(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *pgmgr.Config) {
 		c.Parameters["work_mem"], c.Parameters["track_activity_query_size"], c.Parameters["log_temp_files"] = "256kB", "65536", "0"

@@ -25,6 +25,7 @@ func (n *node) translated() *node {
 }
 
 func TestATypoIsRejectedInAnyLanguage(t *testing.T) {
+	testset.OnlyAll(t)
 	a := newNode(t, "a").translated()
 	a.param("work_mem", "8MBB")
 	a.must("write", first(a.WriteConfig(a.ctx(), pgmgr.RolePrimary, nil)))

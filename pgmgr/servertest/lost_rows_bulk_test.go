@@ -44,6 +44,7 @@ func (n *node) wantOrdersOf(t *testing.T, g events.GivenUp) {
 }
 
 func TestSmallChangesAreSavedWhenRoomRunsOut(t *testing.T) {
+	testset.OnlyAll(t)
 	a, b := lostBesideBulkJobs(t)
 	a.keepOnSmallDisk()
 	g := a.lose(b)
@@ -63,6 +64,7 @@ func TestSmallChangesAreSavedWhenRoomRunsOut(t *testing.T) {
 }
 
 func TestSmallChangesAreSavedWhenTimeRunsOut(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := lostBesideBulkJobs(t)
 	a.with(func(c *pgmgr.Config) { c.SaveLostRows = 15 * time.Second })
@@ -112,6 +114,7 @@ func TestOnEachVersionRecordsAreDecodedAsPgWaldumpDecodesThem(t *testing.T) {
 
 // The count ends early in the same way when its time is up.
 func TestRowsAreSavedOfTheCommitsThatCouldBeRead(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := lostOneCommit(t, "3")
 	a.startPrimary().sql("SELECT pg_switch_wal()")

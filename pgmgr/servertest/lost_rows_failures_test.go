@@ -60,6 +60,7 @@ func TestAMemberRejoinsWhateverHappensToTheReader(t *testing.T) {
 
 // The disk fills up while the rows are read. The small disk is not for parallel tests.
 func TestAMemberRejoinsIfTheRowsFillTheDisk(t *testing.T) {
+	testset.OnlyAll(t)
 	a, b := lostOneCommit(t, "3000")
 	small := a.keepOnSmallDisk()
 	a.wrapped("postgres", `case "$*" in *--single*) head -c 30M /dev/zero >`+small+`/filler 2>/dev/null;; esac; exec $REAL "$@"`)
@@ -75,6 +76,7 @@ func (n *node) keepOnSmallDisk() string {
 
 // Reading the rows writes WAL. A repeated rewind must still report the same loss, or the leader would see a new one.
 func TestARepeatedRewindReportsTheSameLoss(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := lostOneCommit(t, "100")
 	reading := filepath.Join(a.Config().RunDir, "reading")
@@ -322,6 +324,7 @@ func TestASecondFailoverDoesNotHideLostCommits(t *testing.T) {
 
 // The reading may be what ends the agent, as by the memory that it takes.
 func TestRowsAreGivenUpAfterTwoAgentsDiedReadingThem(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := lostOneCommit(t, "1")
 	reading, left := filepath.Join(a.Config().RunDir, "reading"), filepath.Join(a.Config().RunDir, "left")

@@ -68,6 +68,7 @@ func (n *node) archiveAll(archive string) {
 }
 
 func TestAClusterIsRestoredToAPointByAMethod(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	origin, archive, backup := archived(t)
 	origin.sql("SELECT pg_create_restore_point('before')")
@@ -148,6 +149,7 @@ func TestWhatAMethodLeavesIsMadeAPrimarysDirectory(t *testing.T) {
 
 // An observer that saw it would have the keeper take charge of it.
 func TestAServerThatAMethodRunsIsNotObserved(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	n := emptyNode(t, "a")
 	dir := pgtest.SocketDir(t)
@@ -230,6 +232,7 @@ func TestAFailedMethodLeavesItsDataAside(t *testing.T) {
 
 // The methods are tried in order, and the output of one that fails is logged.
 func TestAReplicaIsMadeByTheFirstMethodThatWorks(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p, archive, backup := archived(t)
 	p.archiveAll(archive)
@@ -297,6 +300,7 @@ func TestABackupFromDiscardedWALIsNoReplica(t *testing.T) {
 
 // While there is no leader, only a method with no_leader creates a replica, and the data must be of the right cluster.
 func TestAReplicaIsRestoredWithoutALeader(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p, archive, backup := archived(t)
 	p.insert(5)
@@ -351,6 +355,7 @@ func TestAStandbyClusterIsSeededWhileTheRemoteIsDown(t *testing.T) {
 
 // A member's own method may have a backup from when its site led, which could never follow the remote.
 func TestAStandbyClusterUsesOnlyItsOwnMethods(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	p := newNode(t, "p").startPrimary()
 	ran := p.short("ran")
@@ -405,6 +410,7 @@ func TestAMethodMayKeepTheData(t *testing.T) {
 
 // What a killed agent's method left running is killed before anything else writes to the directory.
 func TestALeftoverMethodIsEnded(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	n := emptyNode(t, "a")
 	lock, err := n.LockMethod(n.ctx())

@@ -7,11 +7,13 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 )
 
 func TestAVolumeThatKubernetesMadeWritableStartsAndStaysReadableForTheGroup(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").with(func(c *pgmgr.Config) { c.InitDB = []pgmgr.Option{{Name: "allow-group-access"}} })
 	cfg := a.Config()
@@ -35,6 +37,7 @@ func TestAVolumeThatKubernetesMadeWritableStartsAndStaysReadableForTheGroup(t *t
 }
 
 func TestModesAreRepairedWhileAStandbyRuns(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)

@@ -3,9 +3,12 @@ package servertest
 import (
 	"fmt"
 	"testing"
+
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 func TestTheMonitoringQueryIsNotTracked(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("shared_preload_libraries", "pg_stat_statements")
@@ -20,6 +23,7 @@ func TestTheMonitoringQueryIsNotTracked(t *testing.T) {
 }
 
 func TestNoRestartIsPendingForWhatTheCommandLineOverrides(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	for _, set := range []string{"wal_log_hints = off", "max_connections = 77", "shared_buffers = '24MB'"} {

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -20,6 +21,7 @@ import (
 )
 
 func TestObserveSaysWhyAServerDoesNotAnswer(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	if st := a.observe(); st.Running || st.Ready || st.Data.Content != events.DataCluster || st.Data.ControlState != pgdata.StateShutDown {
@@ -61,6 +63,7 @@ func (n *node) freezeMonitor(during func()) {
 }
 
 func TestObserveOutOfConnections(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.startPrimary().Close(a.ctx()) // as if the agent had restarted
@@ -73,6 +76,7 @@ func TestObserveOutOfConnections(t *testing.T) {
 }
 
 func TestAPostmasterThatStandsStillForLongHangs(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	pid := a.observe().PID
@@ -94,6 +98,7 @@ func TestAPostmasterThatStandsStillForLongHangs(t *testing.T) {
 }
 
 func TestObserveWithoutItsKeeperStillLooks(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	pid := a.pid()
@@ -107,6 +112,7 @@ func TestObserveWithoutItsKeeperStillLooks(t *testing.T) {
 
 // PostgreSQL's own flag stays set when a line is added and removed again.
 func TestAChangeThatIsTakenBackNeedsNoRestart(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	before := a.Config()
@@ -137,6 +143,7 @@ func TestAChangeThatIsTakenBackNeedsNoRestart(t *testing.T) {
 }
 
 func TestPendingRestartAndReload(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	if a.observe().PendingRestart {
@@ -175,6 +182,7 @@ func TestPendingRestartAndReload(t *testing.T) {
 }
 
 func TestClientsAreCountedWithoutTheMonitor(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	for want := range 2 {
@@ -191,6 +199,7 @@ func TestClientsAreCountedWithoutTheMonitor(t *testing.T) {
 }
 
 func TestAPrimarysProcessesAreReadOnlyWhenTheyChange(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.eventually("has a checkpointer", func() error {
@@ -231,6 +240,7 @@ func TestAPrimarysProcessesAreReadOnlyWhenTheyChange(t *testing.T) {
 }
 
 func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	conn, err := a.session()
@@ -258,6 +268,7 @@ func TestAServerIsFullWhenOnlyTheReservedConnectionsAreLeft(t *testing.T) {
 }
 
 func TestTheLoginProbeCostsAServerWithoutTLSOneConnection(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := nodeOn(t, "a", pgtest.DataDir(t), func(cfg *pgmgr.Config) {
 		cfg.LocalHost, cfg.Superuser.SSLMode, cfg.Parameters["log_connections"] = "127.0.0.1", "", "on"
@@ -274,6 +285,7 @@ func TestTheLoginProbeCostsAServerWithoutTLSOneConnection(t *testing.T) {
 
 // The monitoring query calls functions that fail once recovery has ended.
 func TestAServerAnswersThroughoutItsPromotion(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	b := replicaOf(t, "b", newNode(t, "a").startPrimary())
 	b.observe()
@@ -289,6 +301,7 @@ func TestAServerAnswersThroughoutItsPromotion(t *testing.T) {
 
 // A changed address or socket directory takes effect only after a restart. Until then nothing answers there.
 func TestAServerIsReachedWhereItListens(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	folder := pgtest.SocketDir(t)
 	for name, c := range map[string]struct{ before, after func(*pgmgr.Config) }{
@@ -330,6 +343,7 @@ func TestAServerIsReachedWhereItListens(t *testing.T) {
 
 // idle_session_timeout ends connections, and so do administrators.
 func TestAnIdleConnectionThatTheServerEndedIsOpenedAnew(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	for range 3 {
@@ -353,6 +367,7 @@ func TestAnIdleConnectionThatTheServerEndedIsOpenedAnew(t *testing.T) {
 // A newly configured login replaces the persistent session, unless it is wrong. A typo must not stop the agent from
 // monitoring a primary.
 func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.sql("CREATE ROLE boss SUPERUSER LOGIN")
@@ -379,6 +394,7 @@ func TestAChangedLoginIsUsedAtOnce(t *testing.T) {
 
 // The control file names the new timeline only after a restartpoint, or once a changed page was written.
 func TestAStandbysTimelineFollowsItsReplayWithoutAWalReceiver(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	streamed, restarted, next := replicaOf(t, "streamed", a), replicaOf(t, "restarted", a), replicaOf(t, "next", a)

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 )
 
 // The primary is restarted with more connections before its standbys, as PostgreSQL's manual warns of.
 func TestAStandbyThatThePrimaryHasOutgrownSaysSo(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	b := replicaOf(t, "b", a)

@@ -91,6 +91,7 @@ func TestUnusualPasswordsLogIn(t *testing.T) {
 
 // initdb, the agent, pg_basebackup, the walreceiver and pg_rewind each get their password in another way.
 func TestAllRolesWorkWithPasswordsThatPostgreSQLNormalizes(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a, b := secured(t, "a"), secured(t, "b")
 	for _, n := range []*node{a, b} {

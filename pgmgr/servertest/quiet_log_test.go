@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -21,6 +22,7 @@ func (n *node) wantRefusals(want int) {
 }
 
 func TestAReplicationLoginThatIsRefusedIsNotRepeated(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *pgmgr.Config) {
 		c.UseUnixSocket, c.LocalHost, c.Replication.Username = true, "", "postgres"
@@ -43,6 +45,7 @@ func TestAReplicationLoginThatIsRefusedIsNotRepeated(t *testing.T) {
 }
 
 func TestTheAgentDoesNotLogInAtAServerThatShutsDown(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.Close(a.ctx()) // as if the agent had restarted

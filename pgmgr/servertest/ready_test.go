@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
@@ -60,6 +61,7 @@ func (n *node) loadRules(rules ...string) {
 }
 
 func TestLoginsThatAFailoverNeedsAreTriedBeforeIt(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	a.sql("CREATE ROLE copier LOGIN REPLICATION PASSWORD 'right-one'")
@@ -88,6 +90,7 @@ func TestLoginsThatAFailoverNeedsAreTriedBeforeIt(t *testing.T) {
 }
 
 func TestFilesThatWouldNotStartAreFoundWhileTheServerRuns(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	write := func(name, value string) {
@@ -131,6 +134,7 @@ func TestFilesThatWouldNotStartAreFoundWhileTheServerRuns(t *testing.T) {
 }
 
 func TestAlterSystemIsFound(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *pgmgr.Config) { c.Parameters["work_mem"] = "8MB" }).startPrimary()
 	stamp := a.FilesStamp()
@@ -149,6 +153,7 @@ func TestAlterSystemIsFound(t *testing.T) {
 }
 
 func TestMissingLibrariesAndProgramsAreFound(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := nodeOn(t, "a", pgtest.DataDir(t), func(c *pgmgr.Config) {
 		c.Parameters["archive_mode"], c.Parameters["archive_command"], c.Parameters["wal_level"] = "on",

@@ -10,6 +10,7 @@ import (
 )
 
 func TestARejectedParameterKeepsItsValueAndIsReported(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	for name, value := range map[string]string{

@@ -34,6 +34,7 @@ func (n *node) shows(name, want string) {
 }
 
 func TestAServerHasWhatItsRoleHas(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	trust := []string{"local all all trust", "host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"}
 	byRole := func(c *pgmgr.Config) {

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 )
 
 // The server goes on writing into the file that it was started with.
 func TestTheServersLogKeepsToItsRoom(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a").startPrimary()
 	path := a.Config().LogFile()

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/pgregent/regent/internal/base/routines"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/keeper"
 	"github.com/pgregent/regent/pgmgr/pgdata"
@@ -41,6 +42,7 @@ func (n *node) refusesLogins() error {
 
 // A frozen session keeps the postmaster from recovering until the clients have connected.
 func TestClientsThatNeverLogInHoldUpNoCrashRecovery(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	a := newNode(t, "a")
 	a.param("authentication_timeout", "600")
@@ -68,6 +70,7 @@ func TestClientsThatNeverLogInHoldUpNoCrashRecovery(t *testing.T) {
 
 // A frozen session holds the shutdown open until the clients have connected. More keep coming until it is over.
 func TestClientsThatNeverLogInHoldUpNoStop(t *testing.T) {
+	testset.OnlyAll(t)
 	t.Parallel()
 	for _, mode := range []keeper.StopMode{keeper.StopFast, keeper.StopImmediate} {
 		a := newNode(t, "a")

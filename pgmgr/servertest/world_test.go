@@ -1,4 +1,6 @@
 // Package servertest tests pgmgr, and the packages that build on it, against real servers and the real keeper.
+//
+// The gate has the quick tests on who may write and on what happens to data. The others call testset.OnlyAll.
 package servertest
 
 import (
