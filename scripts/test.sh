@@ -108,22 +108,21 @@ free_segments() {
 	((left <= 2))
 }
 
-# ours prints the processes that work in, or were started from, the temporary directory.
-ours() {
-	local dir
+# end_processes kills the processes that work in a directory of this run, or were started from it, and fails if there were any.
+end_processes() { # end_processes DIRECTORY
+	local left=0 dir
 	while read -r dir; do
-		printf '%s %s\n' "${dir#/proc/}" "$(tr '\0' ' ' <"$dir/cmdline" 2>/dev/null)"
-	done < <(find /proc/[0-9]*/{cwd,exe} -maxdepth 0 \( -lname "$TMPDIR" -o -lname "$TMPDIR/*" \) -printf '%h\n' 2>/dev/null | sort -u)
+		printf 'left behind: process %s %s\n' "${dir#/proc/}" "$(tr '\0' ' ' <"$dir/cmdline" 2>/dev/null)" >&2
+		kill -KILL "${dir#/proc/}" 2>/dev/null || true
+		left=1
+	done < <(find /proc/[0-9]*/{cwd,exe} -maxdepth 0 \( -lname "$1" -o -lname "$1/*" \) -printf '%h\n' 2>/dev/null | sort -u)
+	return "$left"
 }
 
-# sweep kills those processes, empties the directory, and fails if anything was left.
+# sweep clears the temporary directory of processes and files, and fails if anything was left.
 sweep() {
-	local left=0 pid line entry
-	while read -r pid line; do
-		printf 'left behind: process %s %s\n' "$pid" "$line" >&2
-		kill -KILL "$pid" 2>/dev/null || true
-		left=1
-	done < <(ours)
+	local left=0 entry
+	end_processes "$TMPDIR" || left=1
 	for entry in "$TMPDIR"/* "$TMPDIR"/.[!.]*; do
 		[[ -e "$entry" || -L "$entry" ]] || continue
 		printf 'left behind: %s\n' "$entry" >&2
@@ -221,7 +220,7 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	shift
 	build_tools
 	repeat="$(tier)CGO_ENABLED=$CGO_ENABLED GOFLAGS='${GOFLAGS# }' go test -count=1 -timeout $TIMEOUT"
-	for flag; do case $flag in -race | -short) repeat+=" $flag" ;; esac; done
+	for flag; do case $flag in -race | -race=true | -short) repeat+=" $flag" ;; esac; done
 	events=$(mktemp -p "$NOTES")
 	# The section lint has go vet look at everything.
 	"$LINKED/gotestsum" --format pkgname --format-icons text --format-hide-empty-pkg --no-color --hide-summary skipped \
@@ -233,10 +232,10 @@ tests() { # tests SKIPS-MODE ARGUMENTS-OF-GO-TEST…
 	return "$code"
 }
 
-# concurrent prints the packages that have concurrent code.
+# concurrent prints the packages whose code or tests start a goroutine or have a lock.
 concurrent() {
 	grep -rlE --include='*.go' --exclude-dir=testdata --exclude-dir=bin \
-		'^[[:space:]]*(go (func|[a-zA-Z_.]+\()|(import )?"(sync|sync/atomic|testing/synctest)"$)' . |
+		'^[[:space:]]*go (func|[a-zA-Z_.]+\()|\.Go\(|sync\.(Map|Mutex|RWMutex)|"testing/synctest"' . |
 		xargs -r -n 1 dirname | sort -u
 }
 
@@ -261,16 +260,37 @@ skips() { if [[ -n "${CI:-}" ]]; then echo "${SKIPS_IN_CI:-fail}"; else echo rep
 # except prints the packages of its standard input, without those that the arguments name.
 except() { xargs go list | grep -vxF "$(go list "$@")"; }
 
+# short runs the short tests of the packages. Many tests wait, so one more package runs than there are cores.
+#
+# Linking them takes as long as running them, and Go's cache keeps no linked test. So the binaries stay in a cache that all clones
+# share, and go test links only the stale ones. It names them after their folders, so packages of one name run in separate rounds.
+# The slow packages are late in the alphabet, and start first.
+short() { # short -race=true|-race=false PACKAGE…
+	local cache=${XDG_CACHE_HOME:-$HOME/.cache}/regent/tests round code=0
+	local -a packages
+	mkdir -p "$cache"
+	exec 8>"$cache/lock"
+	flock 8
+	for ((round = 1; code == 0; round++)); do
+		mapfile -t packages < <(printf '%s\n' "${@:2}" | sort -r | awk -F/ -v round="$round" '++seen[$NF] == round')
+		((${#packages[@]} > 0)) || break
+		tests hide -p "$((P + 1))" -short "$1" -count=1 -timeout "$TIMEOUT" -o "$cache/${1#-}-$round/" "${packages[@]}" 8>&- || code=1
+	done
+	end_processes "$cache" || code=1
+	exec 8>&-
+	return "$code"
+}
+
 # The short tests that no other section of the gate covers: under the race detector where there is concurrency.
-# That of chaos/e2e belongs to cluster tests, which are not short. Many tests wait, so one more package runs than there are cores.
+# That of chaos/e2e belongs to cluster tests, which are not short.
 section_unit() {
 	local -a raced plain
 	mapfile -t raced < <(concurrent | except "${RACED[@]}" ./chaos/e2e/...)
 	mapfile -t plain < <(except "${raced[@]}" "${RACED[@]}" "${PURE[@]}" ./chaos/archtest <<<./...)
-	tests hide -p "$((P + 1))" -short -count=1 -timeout "$TIMEOUT" "${plain[@]}"
+	short -race=false "${plain[@]}"
 	# The race detector lets each of the many binaries sleep for a second at its end.
 	if [[ -z "${REGENT_TEST_ALL:-}" ]]; then export GORACE="atexit_sleep_ms=50 ${GORACE:-}"; fi
-	CGO_ENABLED=1 tests hide -p "$((P + 1))" -short -race -count=1 -timeout "$TIMEOUT" "${raced[@]}"
+	CGO_ENABLED=1 short -race=true "${raced[@]}"
 }
 section_pure() {
 	WRAPPER="nice -n 19 env GOGC=$GOGC" tests "$(skips)" -count=1 -timeout "$TIMEOUT" -skip "^(${REGENT_TEST_ENUMERATIONS:-})\$" "${PURE[@]}"

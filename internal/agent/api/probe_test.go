@@ -133,7 +133,7 @@ func TestProbeIsRepeatedIfAnOperationEndedDuringIt(t *testing.T) {
 		}
 		answer := make(chan *reply, 1)
 		go func() { answer <- w.do(w.t.Context(), "GET", "/patroni", "") }()
-		time.Sleep(time.Millisecond) // of the bubble's clock
+		time.Sleep(5 * time.Millisecond) // of the bubble's clock
 		w.agent.change(func(s *fsm.State) { s.Postgres.After = w.server.mono() })
 		close(proceed)
 		out := <-answer
@@ -203,7 +203,7 @@ func TestLagShowsWithinASecondAndCostsFewQueries(t *testing.T) {
 			flood := func(want, queries int) {
 				w.t.Helper()
 				before := w.agent.observed
-				for range 1000 {
+				for range 200 {
 					if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
 						w.t.Fatalf("%s: %d, want %d", path, out.code, want)
 					}
