@@ -31,6 +31,14 @@ func asArchivePush(command string) (backRestLine, bool) {
 	return parseBackRest(slices.DeleteFunc(words, func(w string) bool { return strings.HasSuffix(w, "%p") }), "archive-push")
 }
 
+// fillsAnotherArchive reports whether an archive_command keeps WAL anywhere but in a stanza that Regent can upgrade.
+func fillsAnotherArchive(command string) bool {
+	if _, direct := asArchivePush(command); !direct {
+		return !pgconf.KeepsNothing(command)
+	}
+	return strings.Count(command, "%p") > 1 || strings.Contains(command, "pg_wal")
+}
+
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
 func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
@@ -44,12 +52,12 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 		f.Refuse("WAL waits for the archive, and can't be archived after the upgrade: fix archive_command first (%s)", failing)
 	}
 	b, direct := asArchivePush(command)
-	switch {
-	case !primary:
-	case direct:
+	if primary && direct {
 		m.checkOnlyWriter(ctx, b, f)
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
-	case pgconf.KeepsNothing(command):
+	}
+	switch {
+	case !primary, !fillsAnotherArchive(command):
 	case !held:
 		f.Refuse("the new version's WAL would mix with the old version's in the archive: give --hold, and prepare an archive " +
 			"for it before --open (pgBackRest: stanza-upgrade)")

@@ -51,3 +51,23 @@ func TestOnlyTheClustersOwnStanzaIsUpgraded(t *testing.T) {
 		}
 	}
 }
+
+func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
+	const push = "pgbackrest --stanza=shop archive-push %p"
+	for command, want := range map[string]bool{
+		push:                                     false,
+		push + " 2>>/log || exit 1":              false,
+		push + " && echo %f >> /log":             false,
+		"/bin/true":                              false,
+		push + " && cp %p /second/%f":            true,
+		push + "; gzip < pg_wal/%f > /second/%f": true,
+		push + " || wal-g wal-push %p":           true,
+		"cp %p /second/%f && " + push:            true,
+		"pgbackrest --stanza=$S archive-push %p": true,
+		"/usr/local/bin/archive %f":              true,
+	} {
+		if got := fillsAnotherArchive(command); got != want {
+			t.Errorf("%s: %t", command, got)
+		}
+	}
+}

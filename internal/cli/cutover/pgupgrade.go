@@ -23,7 +23,8 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 			"first. The cluster is down while pg_upgrade runs, and --check estimates how long that takes.\n\n" +
 			"As a check, each member first starts the new version with its own configuration. The primary also checks the\n" +
 			"slots and the schema, and runs `pg_upgrade --check`. Then the cluster stops, the primary is upgraded and\n" +
-			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n\n" +
+			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n" +
+			"If WAL goes to any archive but pgBackRest's, the upgrade and its check need --hold.\n\n" +
 			"By default the files are cloned if the file system supports it, or else copied, and the standbys are\n" +
 			"reinitialized. With --link, the primary and the standbys reuse their files, which is fast at any size. That\n" +
 			"makes their old data unusable. To allow a rollback, one standby keeps a copy, and needs twice the disk space.\n\n" + changingHelp,

@@ -159,10 +159,13 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 			s.Println(archiveAdvice(ch))
 		}
 	case ch.Held():
-		s.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use --open or --revert.\n",
-			s.Name)
+		next := "--open or --revert"
+		if ch.Links() && len(ch.Members) == 1 { // nobody has the old data
+			next = "--open"
+		}
+		s.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use %s.\n", s.Name, next)
 		if ch.Kind == cutover.Upgrade {
-			s.Println("Unless archive_command is pgBackRest's, give the new version its own archive before --open: it begins at timeline 1.")
+			s.Println("The new version begins at timeline 1. Before --open, give it its own place in any archive but pgBackRest's.")
 		}
 	case ch.Kind == cutover.Upgrade:
 		s.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
