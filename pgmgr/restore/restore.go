@@ -132,7 +132,8 @@ func (m *Restorer) RestoreBackup(
 		return made, err
 	}
 	if len(disabled) > 0 {
-		r.warn("the subscriptions " + strings.Join(disabled, ", ") + " are disabled, because they would skip what the restored data lacks")
+		r.warn("the subscriptions " + strings.Join(disabled, ", ") + " are disabled, because they would skip what the restored data lacks: " +
+			"drop them, empty their tables, and create them again. Until then their slots keep WAL on the publisher")
 	}
 	switch {
 	case o.By == "" && r.gap == "":
