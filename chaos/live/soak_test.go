@@ -39,7 +39,7 @@ func TestShortSoakKeepsAllGuarantees(t *testing.T) {
 		t.Fatalf("%v\nrun it again with: bin/regent-chaos soak --seed %d --count %d --only '%s'", err, o.Seed, o.Count,
 			strings.Join(shortKinds(), ","))
 	}
-	wanted := []string{"Every row passed", "* agent, RSS in MB: ", "* agent, goroutines: "}
+	wanted := []string{"Every row passed", "* agent, anonymous memory in MB: ", "* agent, goroutines: "}
 	for _, k := range soakFaults(o.Store, shortKinds()) {
 		wanted = append(wanted, "| "+k.name+" | 1 |")
 	}

@@ -25,12 +25,11 @@ type Usage struct {
 	Samples           int
 }
 
-// budgets returns the limits for one node under load. The agent's RSS includes the mapped pages of the Raft log, so a
-// leak shows in its anonymous memory. The directories have their own size limits, which are above the growth allowed
-// here, because a soak writes less than they can hold.
+// budgets returns the limits for one node under load. Most of the agent's RSS is pages of its binary and of the Raft log,
+// which the kernel maps and drops as it likes. So its limit is on anonymous memory, where a leak shows.
+// The directories have their own size limits, which are above the growth allowed here, because a soak writes less than they can hold.
 func budgets() []Usage {
 	return []Usage{
-		{Name: "agent, RSS in MB", Most: 64, Growth: 16},
 		{Name: "agent, anonymous memory in MB", Most: 40, Growth: 10},
 		{Name: "agent, descriptors", Most: 160, Growth: 24},
 		{Name: "agent, threads", Most: 40, Growth: 12},
