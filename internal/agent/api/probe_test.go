@@ -133,7 +133,7 @@ func TestProbeIsRepeatedIfAnOperationEndedDuringIt(t *testing.T) {
 		}
 		answer := make(chan *reply, 1)
 		go func() { answer <- w.do(w.t.Context(), "GET", "/patroni", "") }()
-		time.Sleep(5 * time.Millisecond) // of the bubble's clock
+		time.Sleep(time.Millisecond) // of the bubble's clock
 		w.agent.change(func(s *fsm.State) { s.Postgres.After = w.server.mono() })
 		close(proceed)
 		out := <-answer
@@ -207,7 +207,7 @@ func TestLagShowsWithinASecondAndCostsFewQueries(t *testing.T) {
 					if out := w.do(w.t.Context(), "GET", path, ""); out.code != want {
 						w.t.Fatalf("%s: %d, want %d", path, out.code, want)
 					}
-					time.Sleep(time.Millisecond) // of the bubble's clock, like those below
+					time.Sleep(5 * time.Millisecond) // of the bubble's clock, like those below
 				}
 				synctest.Wait()
 				if n := w.agent.observed - before; n > queries {
