@@ -270,7 +270,7 @@ short() { # short -race=true|-race=false PACKAGE…
 	local -a packages
 	mkdir -p "$cache"
 	exec 8>"$cache/lock"
-	flock 8
+	flock -n 8 || { echo "waiting for another run of the short tests, which has $cache/lock" >&2 && flock -w 1800 8; } || return
 	for ((round = 1; code == 0; round++)); do
 		mapfile -t packages < <(printf '%s\n' "${@:2}" | sort -r | awk -F/ -v round="$round" '++seen[$NF] == round')
 		((${#packages[@]} > 0)) || break
