@@ -31,19 +31,20 @@ func asArchivePush(command string) (backRestLine, bool) {
 	return parseBackRest(slices.DeleteFunc(words, func(w string) bool { return strings.HasSuffix(w, "%p") }), "archive-push")
 }
 
-// fillsAnotherArchive reports whether an archive_command keeps WAL anywhere but in a stanza that Regent can upgrade.
-func fillsAnotherArchive(command string) bool {
+// mayFillAnotherArchive reports whether an archive_command may keep WAL anywhere but in a stanza that Regent can upgrade. Any
+// further command may. A redirection is none.
+func mayFillAnotherArchive(command string) bool {
 	if _, direct := asArchivePush(command); !direct {
 		return !pgconf.KeepsNothing(command)
 	}
-	return strings.Count(command, "%p") > 1 || strings.Contains(command, "pg_wal")
+	return strings.ContainsAny(strings.ReplaceAll(strings.TrimRight(command, "; \n"), ">&", ">"), ";&|(\n")
 }
 
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
 func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
 	if err != nil {
-		f.Note("archive_command can't be read, so the backup tool is not checked: %v", err)
+		f.Refuse("cannot tell where WAL is archived, because archive_command can't be read: %v", err)
 	}
 	if !on || f.To <= f.From {
 		return
@@ -54,13 +55,18 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	b, direct := asArchivePush(command)
 	if primary && direct {
 		m.checkOnlyWriter(ctx, b, f)
-		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
 	}
-	switch {
-	case !primary, !fillsAnotherArchive(command):
+	switch other := mayFillAnotherArchive(command); {
+	case !primary, !direct && !other:
+	case !other:
+		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
 	case !held:
-		f.Refuse("the new version's WAL would mix with the old version's in the archive: give --hold, and prepare an archive " +
-			"for it before --open (pgBackRest: stanza-upgrade)")
+		f.Refuse("Regent prepares the archive only for a plain `pgbackrest archive-push`. In any other, the new version's WAL would mix " +
+			"with the old version's: give --hold, and prepare it before --open")
+	case direct:
+		f.NeedsHold = true
+		f.Note("pgBackRest's stanza is upgraded when the cluster opens, but any other archive is yours to prepare; " +
+			"restore_command is left out until --finish")
 	default:
 		f.NeedsHold = true
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +

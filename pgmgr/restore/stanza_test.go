@@ -56,8 +56,12 @@ func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
 	const push = "pgbackrest --stanza=shop archive-push %p"
 	for command, want := range map[string]bool{
 		push:                                     false,
-		push + " 2>>/log || exit 1":              false,
-		push + " && echo %f >> /log":             false,
+		push + " 2>>/log":                        false,
+		push + " >>/log 2>&1;":                   false,
+		push + " 2>&1 | /usr/local/bin/keep %f":  true,
+		push + " && /usr/local/bin/copy %f":      true,
+		push + " & /usr/local/bin/copy %f":       true,
+		push + "\n/usr/local/bin/copy %f":        true,
 		"/bin/true":                              false,
 		push + " && cp %p /second/%f":            true,
 		push + "; gzip < pg_wal/%f > /second/%f": true,
@@ -66,7 +70,7 @@ func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
 		"pgbackrest --stanza=$S archive-push %p": true,
 		"/usr/local/bin/archive %f":              true,
 	} {
-		if got := fillsAnotherArchive(command); got != want {
+		if got := mayFillAnotherArchive(command); got != want {
 			t.Errorf("%s: %t", command, got)
 		}
 	}

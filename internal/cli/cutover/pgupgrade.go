@@ -24,7 +24,7 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 			"As a check, each member first starts the new version with its own configuration. The primary also checks the\n" +
 			"slots and the schema, and runs `pg_upgrade --check`. Then the cluster stops, the primary is upgraded and\n" +
 			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n" +
-			"If WAL goes to any archive but pgBackRest's, the upgrade and its check need --hold.\n\n" +
+			"If WAL is archived by anything but a plain `pgbackrest archive-push`, the upgrade and its check need --hold.\n\n" +
 			"By default the files are cloned if the file system supports it, or else copied, and the standbys are\n" +
 			"reinitialized. With --link, the primary and the standbys reuse their files, which is fast at any size. That\n" +
 			"makes their old data unusable. To allow a rollback, one standby keeps a copy, and needs twice the disk space.\n\n" + changingHelp,
