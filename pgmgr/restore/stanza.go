@@ -37,7 +37,7 @@ func mayFillAnotherArchive(command string) bool {
 	if _, direct := asArchivePush(command); !direct {
 		return !pgconf.KeepsNothing(command)
 	}
-	return strings.ContainsAny(strings.ReplaceAll(strings.TrimRight(command, "; \n"), ">&", ">"), ";&|(\n")
+	return strings.ContainsAny(strings.ReplaceAll(strings.TrimRight(command, "; \n"), ">&", ">"), ";&|(`\n")
 }
 
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
@@ -57,12 +57,12 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 		m.checkOnlyWriter(ctx, b, f)
 	}
 	switch other := mayFillAnotherArchive(command); {
+	case other && !held:
+		f.Refuse("Regent prepares the archive only for a plain `pgbackrest archive-push`. In any other, the new version's WAL would mix " +
+			"with the old version's: give --hold, and prepare it before --open")
 	case !primary, !direct && !other:
 	case !other:
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
-	case !held:
-		f.Refuse("Regent prepares the archive only for a plain `pgbackrest archive-push`. In any other, the new version's WAL would mix " +
-			"with the old version's: give --hold, and prepare it before --open")
 	case direct:
 		f.NeedsHold = true
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens, but any other archive is yours to prepare; " +

@@ -62,6 +62,7 @@ func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
 		push + " && /usr/local/bin/copy %f":      true,
 		push + " & /usr/local/bin/copy %f":       true,
 		push + "\n/usr/local/bin/copy %f":        true,
+		push + " >/log `cp %p /second/%f`":       true,
 		"/bin/true":                              false,
 		push + " && cp %p /second/%f":            true,
 		push + "; gzip < pg_wal/%f > /second/%f": true,

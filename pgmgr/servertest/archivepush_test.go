@@ -276,9 +276,11 @@ func TestAFailingArchiverIsExplainedByItsToolAndPreventsAnUpgrade(t *testing.T) 
 		c.a.surveyed()
 		return wants(strings.Join(upgrade(), ""), "")
 	})
-	unheld := events.Findings{From: 15, To: 17}
-	c.a.CheckArchive(c.a.ctx(), true, false, &unheld)
-	wantFinding(t, unheld.Problems, "would mix", "give --hold")
+	for _, primary := range []bool{true, false} { // a standby may have a command of its own
+		unheld := events.Findings{From: 15, To: 17}
+		c.a.CheckArchive(c.a.ctx(), primary, false, &unheld)
+		wantFinding(t, unheld.Problems, "would mix", "give --hold")
+	}
 }
 
 func TestARecycledSegmentIsNeverArchived(t *testing.T) {

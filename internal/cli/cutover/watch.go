@@ -166,7 +166,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use %s.\n", s.Name, next)
 		if ch.Kind == cutover.Upgrade {
 			s.Println("The new version begins at timeline 1. Before --open, give it its own place in each archive.\n" +
-				"Regent does that only where archive_command begins with `pgbackrest`, and has no shell variables.")
+				"Regent does that only if the check has said that it upgrades pgBackRest's stanza.")
 		}
 	case ch.Kind == cutover.Upgrade:
 		s.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
