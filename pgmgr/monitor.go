@@ -272,7 +272,7 @@ func (mo *Monitor) connect(ctx context.Context, cfg Config) error {
 			return err
 		}
 	}
-	conn.ExecPrepared(ctx, syncWaitStatement, [][]byte{nil}, nil, nil).Read() // plans it, which needs catalogs that may be locked later
+	_ = conn.Exec(ctx, executeSQL(syncWaitStatement, "0")).Close() // plans it, which needs catalogs that may be locked later
 	mo.Conn, mo.by, mo.loadTime, mo.activity = conn, loginOf(cfg), "", serverActivity{}
 	return nil
 }
@@ -303,7 +303,7 @@ func (mo *Monitor) query(ctx context.Context) (MonitorRow, error) {
 
 // read runs the monitoring query alone.
 func (mo *Monitor) read(ctx context.Context) (r MonitorRow, err error) {
-	params := [][]byte{[]byte(mo.loadTime), strconv.AppendBool(nil, mo.Promoting.Load())}
+	params := []string{mo.loadTime, strconv.FormatBool(mo.Promoting.Load())}
 	err = mo.run(ctx, &r, monitorStatement, params...)
 	if SQLCode(err) == codeWrongState { // a promotion by hand has ended in the middle of the query
 		err = mo.run(ctx, &r, monitorStatement, params...)
@@ -312,15 +312,28 @@ func (mo *Monitor) read(ctx context.Context) (r MonitorRow, err error) {
 }
 
 // run decodes the JSON that a prepared statement yields.
-func (mo *Monitor) run(ctx context.Context, into any, statement string, params ...[]byte) error {
-	res := mo.Conn.ExecPrepared(ctx, statement, params, nil, nil).Read()
+func (mo *Monitor) run(ctx context.Context, into any, statement string, params ...string) error {
+	res, err := mo.Conn.Exec(ctx, executeSQL(statement, params...)).ReadAll()
 	switch {
-	case res.Err != nil:
-		return res.Err
-	case len(res.Rows) != 1:
+	case err != nil:
+		return err
+	case len(res) != 1 || len(res[0].Rows) != 1:
 		return ErrNoRow
 	}
-	return json.Unmarshal(res.Rows[0][0], into)
+	return json.Unmarshal(res[0].Rows[0][0], into)
+}
+
+// executeSQL runs a prepared statement in one message. Between those of the extended protocol, the server would process a reload
+// inside the transaction. It then looks up default_text_search_config in the catalogs, which may be locked.
+func executeSQL(statement string, params ...string) string {
+	if len(params) == 0 {
+		return "EXECUTE " + statement
+	}
+	var literals []string
+	for _, p := range params {
+		literals = append(literals, pgconf.QuoteLiteral(p))
+	}
+	return "EXECUTE " + statement + "(" + strings.Join(literals, ", ") + ")"
 }
 
 // timelineOf returns the highest timeline that a standby is known to have received or replayed. current is false if

@@ -19,7 +19,7 @@ func (mo *Monitor) seeSyncWait(ctx context.Context, cfg Config, pid uint32) erro
 		}
 		ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 		defer cancel()
-		err = mo.run(ctx, &waiting, syncWaitStatement, fmt.Append(nil, pid))
+		err = mo.run(ctx, &waiting, syncWaitStatement, fmt.Sprint(pid))
 		if mo.Conn.IsClosed() {
 			mo.Conn = nil
 		}

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
 	"github.com/pgregent/regent/pgmgr"
@@ -395,6 +397,22 @@ func TestAServerThatStartsUnderItsOwnLockIsPromoted(t *testing.T) {
 	})
 }
 
+// observeUnderReloads fails unless the server answers, at whatever moment of a query a reload reaches the agent's session.
+func (n *node) observeUnderReloads() {
+	var backend int
+	n.Monitor.Lend(n.ctx(), func(conn *pgconn.PgConn) { backend = int(conn.PID()) })
+	if backend == 0 {
+		n.t.Fatal("the agent has no session")
+	}
+	for i := range 200 {
+		reload := time.AfterFunc(time.Duration(i)*10*time.Microsecond, func() { _ = syscall.Kill(backend, syscall.SIGHUP) })
+		if st := n.observe(); !st.Ready {
+			reload.Stop()
+			n.t.Fatal(st.Why)
+		}
+	}
+}
+
 // The sessions have lost what they had cached of the catalogs.
 func TestCommitsAreReleasedAndAStandbyIsPromotedUnderALockAfterAMigration(t *testing.T) {
 	testset.OnlyAll(t)
@@ -407,6 +425,7 @@ func TestCommitsAreReleasedAndAStandbyIsPromotedUnderALockAfterAMigration(t *tes
 	a.sql("DO $$ BEGIN FOR i IN 1..500 LOOP EXECUTE format('CREATE TABLE t%s (n serial PRIMARY KEY, t text)', i); END LOOP; END $$")
 	a.observe()
 	a.lockCatalog("pg_class", b)
+	a.observeUnderReloads()
 	a.eventually("commits wait for nobody", func() error {
 		_, _ = a.SetSyncNames(a.ctx(), events.SyncNames{}) // it may be unable to verify that
 		st := a.observe()
