@@ -92,9 +92,9 @@ func TestAStandbyFollowsOnlyOnTheTimelineThatWasChecked(t *testing.T) {
 		"none had to be checked":     {0, 3, "0/11", ""},
 		"the standby doesn't answer": {2, 0, "0/10", ""},
 	} {
-		rows := map[string][]string{"row_to_json(o)": nil}
+		rows := map[string][]string{"EXECUTE regent_": nil}
 		if c.is != 0 {
-			rows["row_to_json(o)"] = []string{fmt.Sprintf(`{"recovering": true, "recovery_timeline": %d}`, c.is)}
+			rows["EXECUTE regent_"] = []string{fmt.Sprintf(`{"recovering": true, "recovery_timeline": %d}`, c.is)}
 		}
 		server := fakepg.Server{System: fakepg.System, Timeline: 2, History: "1\t0/10\n", Recovering: true, Rows: rows}
 		s := newStandIn(t, &fsm.State{}, server, pgdata.Control{State: pgdata.StateShutDownInRecovery})
