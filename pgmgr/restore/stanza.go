@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -46,6 +47,7 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	if err != nil {
 		f.Refuse("cannot tell where WAL is archived, because archive_command can't be read: %v", err)
 	}
+	f.Stanza = events.NoStanza
 	if !on || f.To <= f.From {
 		return
 	}
@@ -53,6 +55,9 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 		f.Refuse("WAL waits for the archive, and can't be archived after the upgrade: fix archive_command first (%s)", failing)
 	}
 	b, direct := asArchivePush(command)
+	if direct {
+		f.Stanza = cmp.Or(b.value("stanza"), os.Getenv("PGBACKREST_STANZA"))
+	}
 	if primary && direct {
 		m.checkOnlyWriter(ctx, b, f)
 	}
@@ -60,7 +65,7 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	case other && !held:
 		f.Refuse("Regent prepares the archive only for a plain `pgbackrest archive-push`. In any other, the new version's WAL would mix " +
 			"with the old version's: give --hold, and prepare it before --open")
-	case !primary, !direct && !other:
+	case !other && (!primary || !direct):
 	case !other:
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
 	case direct:

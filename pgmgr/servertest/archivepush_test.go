@@ -280,6 +280,9 @@ func TestAFailingArchiverIsExplainedByItsToolAndPreventsAnUpgrade(t *testing.T) 
 		unheld := events.Findings{From: 15, To: 17}
 		c.a.CheckArchive(c.a.ctx(), primary, false, &unheld)
 		wantFinding(t, unheld.Problems, "would mix", "give --hold")
+		held := events.Findings{From: 15, To: 17}
+		c.a.CheckArchive(c.a.ctx(), primary, true, &held)
+		wantFinding(t, held.Notes, "an archive of its own")
 	}
 }
 

@@ -63,6 +63,19 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 	return cmd
 }
 
+// checkStanza adds to a member's findings that its stanza is not the primary's, which is the only one that Regent upgrades.
+func checkStanza(f, primary *events.Findings, held bool) {
+	if f.Stanza == "" || f.Stanza == events.NoStanza || primary.Stanza == "" || f.Stanza == primary.Stanza {
+		return
+	}
+	const other = "the stanza %s is not the primary's, and would refuse the new version's WAL after a switchover: "
+	if held {
+		f.Note(other+"run `pgbackrest stanza-upgrade` for it before --open", f.Stanza)
+	} else {
+		f.Refuse(other+"give --hold, and upgrade it before --open", f.Stanza)
+	}
+}
+
 // planUpgrade completes the change with the primary's findings, and prints the plan.
 func planUpgrade(s *session.Session, c session.Cluster, p *cutover.Change) error {
 	found := p.Reports[p.Primary].Findings
