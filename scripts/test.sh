@@ -270,7 +270,8 @@ short() { # short -race=true|-race=false PACKAGE…
 	local -a packages
 	mkdir -p "$cache"
 	exec 8>"$cache/lock"
-	flock -n 8 || { echo "waiting for another run of the short tests, which has $cache/lock" >&2 && flock -w 1800 8; } || return
+	flock -n 8 || echo "waiting for another run of the short tests, which has $cache/lock" >&2
+	flock -w 1800 8 || { echo "gave up on $cache/lock after 30 minutes" >&2 && return 1; }
 	for ((round = 1; code == 0; round++)); do
 		mapfile -t packages < <(printf '%s\n' "${@:2}" | sort -r | awk -F/ -v round="$round" '++seen[$NF] == round')
 		((${#packages[@]} > 0)) || break
