@@ -117,7 +117,7 @@ func (g *ArchiveGuard) script(c Config) string {
 }
 
 // putGuardFile replaces a file's content. Emptying one works on a full disk too. Nothing is synced: writers may be waiting, and each
-// start of the server writes the files anew.
+// start of the server writes the files again.
 func putGuardFile(path, text string) (changed bool, err error) {
 	if old, _ := os.ReadFile(path); string(old) == text {
 		return false, nil

@@ -77,7 +77,7 @@ func (m *Restorer) CheckRestore(ctx context.Context, o events.RestoreOptions, re
 	if err == nil && len(failing) > 0 {
 		f.Note("archiving fails at %s: what was written since can't be restored", failing[0])
 	}
-	const stopped = "are disabled, because publishers don't resend what the restored data lacks; create them anew after --finish"
+	const stopped = "are disabled, because publishers don't resend what the restored data lacks; re-create them after --finish"
 	if names, err := m.AskIn(ctx, cfg.AgentDatabase(), upgrade.SubscriptionsSQL); err != nil {
 		f.Note("subscriptions, if there are any, %s", stopped)
 	} else if len(names) > 0 {

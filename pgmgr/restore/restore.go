@@ -133,7 +133,7 @@ func (m *Restorer) RestoreBackup(
 	}
 	if len(disabled) > 0 {
 		r.warn("the subscriptions " + strings.Join(disabled, ", ") + " are disabled, because they would skip what the restored data lacks: " +
-			"don't enable them. Create them anew once the restore is final (docs/restore.md). Until then their slots keep WAL on the publisher")
+			"don't enable them. Re-create them once the restore is final (docs/restore.md). Until then their slots keep WAL on the publisher")
 	}
 	switch {
 	case o.By == "" && r.gap == "":
