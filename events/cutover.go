@@ -83,7 +83,7 @@ type Findings struct {
 	InitDB []string `json:"initdb,omitempty"`
 	// NeedsHold is set if the operator has to prepare the archive before an upgraded cluster opens.
 	NeedsHold bool `json:"needs_hold,omitempty"`
-	// Stanza is pgBackRest's stanza in the member's archive_command, or NoStanza; empty: not known.
+	// Stanza has the options of archive_command that choose pgBackRest's stanza and repository, or is NoStanza; empty: not known.
 	Stanza string `json:"stanza,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -41,6 +40,14 @@ func mayFillAnotherArchive(command string) bool {
 	return strings.ContainsAny(strings.ReplaceAll(strings.TrimRight(command, "; \n"), ">&", ">"), ";&|(`\n")
 }
 
+// destination returns the options that choose the stanza and its place. Members that share it may differ in the others.
+func (b backRestLine) destination() string {
+	chooses := optionNamed(`stanza|repo\d*-(path|s3-bucket|gcs-bucket|azure-container)`)
+	options := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !chooses(o) })
+	slices.Sort(options)
+	return strings.Join(options, " ")
+}
+
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
 func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
@@ -56,7 +63,7 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	}
 	b, direct := asArchivePush(command)
 	if direct {
-		f.Stanza = cmp.Or(b.value("stanza"), os.Getenv("PGBACKREST_STANZA"))
+		f.Stanza = b.destination()
 	}
 	if primary && direct {
 		m.checkOnlyWriter(ctx, b, f)

@@ -24,7 +24,8 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 			"As a check, each member first starts the new version with its own configuration. The primary also checks the\n" +
 			"slots and the schema, and runs `pg_upgrade --check`. Then the cluster stops, the primary is upgraded and\n" +
 			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n" +
-			"If WAL is archived by anything but a plain `pgbackrest archive-push`, the upgrade and its check need --hold.\n\n" +
+			"The upgrade and its check need --hold if WAL is archived by anything but a plain `pgbackrest archive-push`,\n" +
+			"or if a standby's command names another stanza or repository.\n\n" +
 			"By default the files are cloned if the file system supports it, or else copied, and the standbys are\n" +
 			"reinitialized. With --link, the primary and the standbys reuse their files, which is fast at any size. That\n" +
 			"makes their old data unusable. To allow a rollback, one standby keeps a copy, and needs twice the disk space.\n\n" + changingHelp,
@@ -68,9 +69,9 @@ func checkStanza(f, primary *events.Findings, held bool) {
 	if f.Stanza == "" || f.Stanza == events.NoStanza || primary.Stanza == "" || f.Stanza == primary.Stanza {
 		return
 	}
-	const other = "the stanza %s is not the primary's, and would refuse the new version's WAL after a switchover: "
+	const other = "the archive (%s) is not the primary's, and would refuse the new version's WAL after a switchover: "
 	if held {
-		f.Note(other+"run `pgbackrest stanza-upgrade` for it before --open", f.Stanza)
+		f.Note(other+"once this member has the new data, run pgBackRest's `stanza-upgrade --no-online` on its host", f.Stanza)
 	} else {
 		f.Refuse(other+"give --hold, and upgrade it before --open", f.Stanza)
 	}
