@@ -11,9 +11,10 @@ import (
 	"github.com/pgregent/regent/pgmgr/pgtest"
 )
 
-// busySQL keeps a backend busy for seconds without checking its postmaster. Unless it is killed, it ends in an
-// acknowledged commit.
-const busySQL = `insert into busy select g from generate_series(1, 12000000) g`
+// busySQL keeps a backend busy for 30 s, on a host of any speed, without checking its postmaster. Unless it is killed, it ends
+// in an acknowledged commit.
+const busySQL = `insert into busy select 1 from (select generate_series(1, 1e15::bigint)) s
+	where clock_timestamp() > statement_timestamp() + interval '30 s' limit 1`
 
 // After SIGKILL of the postmaster, a busy backend would go on to commit. The keeper kills it at once, and only then
 // reports "down" (S1).
