@@ -62,9 +62,6 @@ type RestoreOptions struct {
 	OldTimeline Timeline `json:"-"`
 }
 
-// NoStanza is Findings.Stanza of a member that does not archive with a plain pgBackRest command.
-const NoStanza = "-"
-
 // Findings are what a member has found before an upgrade or a restore.
 type Findings struct {
 	// Problems forbid it; Notes are what the operator should know.
@@ -83,8 +80,6 @@ type Findings struct {
 	InitDB []string `json:"initdb,omitempty"`
 	// NeedsHold is set if the operator has to prepare the archive before an upgraded cluster opens.
 	NeedsHold bool `json:"needs_hold,omitempty"`
-	// Stanza has the options of archive_command that choose pgBackRest's stanza and repository, or is NoStanza; empty: not known.
-	Stanza string `json:"stanza,omitempty"`
 	// Slots are the physical ones, which the new data won't have.
 	Slots []string `json:"slots,omitempty"`
 	// Estimate is set by an upgrade's primary, unless that could not measure.

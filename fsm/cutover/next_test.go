@@ -219,6 +219,13 @@ func TestHeldDataIsRevertedWithoutLossAndNotFinished(t *testing.T) {
 
 func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 	failing := func(s *Situation) { s.Memory = Memory{Failing: PrepareArchive, Failures: archiveTries} }
+	preparedBy := func(name events.NodeName, format int) func(*Situation, *Change) {
+		return func(_ *Situation, c *Change) {
+			c.Archive = events.ArchiveReady
+			c.Tell(name, func(r *Report) { r.Prepared = true })
+			c.Tell("a", func(r *Report) { r.Format = format })
+		}
+	}
 	for name, c := range map[string]struct {
 		edit func(*Situation, *Change)
 		want Step
@@ -229,7 +236,9 @@ func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 		"reverted from a hold": {func(_ *Situation, c *Change) { c.Back, c.Hold = true, true }, PrepareArchive},
 		"never started":        {func(_ *Situation, c *Change) { c.Back, c.Served = true, false }, Rest},
 		"held":                 {func(_ *Situation, c *Change) { c.Hold = true }, Analyze},
-		"prepared":             {func(_ *Situation, c *Change) { c.Archive = events.ArchiveReady }, Analyze},
+		"prepared":             {preparedBy("a", PreparedFormat), Analyze},
+		"after a switchover":   {preparedBy("b", PreparedFormat), PrepareArchive},
+		"so, in report 4":      {preparedBy("b", ArchiveFormat), Analyze},
 		"a standby":            {func(s *Situation, _ *Change) { s.Machine.Serves = false }, Rest},
 		"a restore":            {func(_ *Situation, c *Change) { c.Kind = Restore }, Rest},
 		"an earlier release's": {func(_ *Situation, c *Change) { c.Tell("a", func(r *Report) { r.Format = ArchiveFormat - 1 }) }, Analyze},
@@ -239,16 +248,16 @@ func TestThePrimaryPreparesTheArchiveOnceTheDataIsOpen(t *testing.T) {
 		s := restoring("a", Serving)
 		change := &s.Record.Change
 		change.Kind, change.Served, s.Note.Has, s.Machine.Serves = Upgrade, true, s.Record.Generation, true
-		change.Tell("a", func(r *Report) { r.Format, r.Tidied = ArchiveFormat, s.Record.Serial })
+		change.Tell("a", func(r *Report) { r.Format, r.Tidied = PreparedFormat, s.Record.Serial })
 		c.edit(&s, change)
 		if Next(s).Step != c.want {
 			t.Errorf("%s: %q, want %q", name, Next(s), c.want)
 		}
 	}
 	r := restoring("a", Serving).Record
-	r.Change.Archive = events.ArchiveReady
+	preparedBy("a", PreparedFormat)(nil, &r.Change)
 	r.Revert(Cluster{}, "a", false, time.Now())
-	if r.Change.Archive != "" {
+	if r.Change.Archive != "" || r.Change.Reports["a"].Prepared {
 		t.Error("the archive counts as prepared for the old data")
 	}
 }

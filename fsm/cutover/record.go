@@ -40,6 +40,10 @@ const Format = 2
 // format, the operator has done that.
 const ArchiveFormat = 4
 
+// PreparedFormat marks the report of an agent that does so when it first leads, even after another member: it may have a stanza of
+// its own.
+const PreparedFormat = 5
+
 // Generation is one version of the cluster's data, between two upgrades or restores. The first one has no ID.
 type Generation struct {
 	ID     string          `json:"id,omitempty"`
@@ -96,7 +100,7 @@ type Change struct {
 	Bytes    int64  `json:"bytes,omitempty"`
 	Result   string `json:"result,omitempty"`
 	Analyzed bool   `json:"analyzed,omitempty"`
-	// Archive is set once a primary has prepared the WAL archive for the current generation. BacksUp is set if it has then started
+	// Archive is set once the first primary has prepared the WAL archive for the current generation. BacksUp is set if it has then started
 	// `regent backup`.
 	Archive events.ArchiveState `json:"archive,omitempty"`
 	BacksUp bool                `json:"backs_up,omitempty"`
@@ -142,6 +146,8 @@ type Report struct {
 	// retained data.
 	Stopped int64 `json:"stopped,omitempty"`
 	Tidied  int64 `json:"tidied,omitempty"`
+	// Prepared is set once it has prepared its WAL archive for the current generation, as the primary.
+	Prepared bool `json:"prepared,omitempty"`
 	// Kept are its retained data directories.
 	Kept []string `json:"kept,omitempty"`
 	// Lacks is set if this member has not retained the old data. That was deleted or reused, or the host is a new one.
@@ -186,7 +192,8 @@ func (c *Change) Held() bool {
 func (c *Change) OwesArchive(primary events.NodeName) bool {
 	upgraded := c.Kind == Upgrade && c.Served
 	inService := !c.Halts() && !c.Held()
-	owes := c.Archive == "" && c.Reports[primary].Format >= ArchiveFormat
+	r := c.Reports[primary]
+	owes := c.Archive == "" && r.Format >= ArchiveFormat || !r.Prepared && r.Format >= PreparedFormat
 	return upgraded && inService && owes
 }
 

@@ -87,5 +87,8 @@ func (r *Record) turnBack(primary, leader events.NodeName, now time.Time) {
 	}
 	c.Back, c.Primary, c.Up = true, primary, time.Time{}
 	c.Archive, c.BacksUp = "", false
+	for name := range c.Reports {
+		c.Tell(name, func(r *Report) { r.Prepared = false })
+	}
 	r.enter(next, now)
 }

@@ -130,7 +130,7 @@ func (j *job) report(ctx context.Context, edit func(*cutover.Report)) error {
 			}
 		}
 		c.Tell(j.Name, func(r *cutover.Report) {
-			r.Doing, r.Problem, r.Failures, r.Format = "", "", 0, cutover.ArchiveFormat
+			r.Doing, r.Problem, r.Failures, r.Format = "", "", 0, cutover.PreparedFormat
 			edit(r)
 			*r = scrub.Messages(j.Secrets, *r)
 		})

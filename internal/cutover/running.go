@@ -165,8 +165,8 @@ func (j *job) analyze(ctx context.Context) error {
 	})
 }
 
-// prepareArchive also starts a backup, because the earlier ones don't fit the current data. One that fails is reported and
-// repeated like any other, by `regent backup`.
+// prepareArchive also starts a backup on the first primary, because the earlier ones don't fit the current data. One that fails is
+// reported and repeated like any other, by `regent backup`.
 func (j *job) prepareArchive(ctx context.Context) error {
 	before := j.change.From.System
 	if j.change.Back {
@@ -176,8 +176,14 @@ func (j *job) prepareArchive(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	backsUp := state != events.ArchiveManual && j.BackUp != nil && j.BackUp()
-	return j.update(ctx, func(r *cutover.Record) { r.Change.Archive, r.Change.BacksUp = state, backsUp })
+	first := j.change.Archive == ""
+	backsUp := first && state != events.ArchiveManual && j.BackUp != nil && j.BackUp()
+	return j.update(ctx, func(r *cutover.Record) {
+		if first {
+			r.Change.Archive, r.Change.BacksUp = state, backsUp
+		}
+		r.Change.Tell(j.Name, func(r *cutover.Report) { r.Prepared = true })
+	})
 }
 
 func (j *job) watchCopy(ctx context.Context) error {

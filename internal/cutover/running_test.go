@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 )
 
@@ -46,4 +47,29 @@ func TestTheEndOfAHoldIsConfirmedOnlyWhenARunningServerAdmitsClients(t *testing.
 			}
 		})
 	}
+}
+
+func TestEachPrimaryPreparesItsArchiveAndOnlyTheFirstBacksUp(t *testing.T) {
+	for earlier, want := range map[events.ArchiveState]events.ArchiveState{"": events.ArchiveReady, events.ArchiveOff: events.ArchiveOff} {
+		synctest.Test(t, func(t *testing.T) {
+			r := restoring(cutover.Finished)
+			r.Change.Archive = earlier
+			m, _ := member(t, r, cutover.Note{Record: r, Has: r.Generation})
+			backups := 0
+			m.BackUp = func() bool { backups++; return true }
+			j := &job{Member: m, situation: cutover.Situation{Record: r}, change: &r.Change, pg: readyStanza{}}
+			must(t, j.prepareArchive(t.Context()))
+			_, now := m.stored(t)
+			c, first := now.Change, earlier == ""
+			if !c.Reports["a"].Prepared || c.Archive != want || c.BacksUp != first || (backups == 1) != first {
+				t.Errorf("after %q: %d backups, %+v", earlier, backups, c)
+			}
+		})
+	}
+}
+
+type readyStanza struct{ Server }
+
+func (readyStanza) UpgradeStanza(context.Context, events.SystemID) (events.ArchiveState, error) {
+	return events.ArchiveReady, nil
 }

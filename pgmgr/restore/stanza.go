@@ -40,21 +40,12 @@ func mayFillAnotherArchive(command string) bool {
 	return strings.ContainsAny(strings.ReplaceAll(strings.TrimRight(command, "; \n"), ">&", ">"), ";&|(`\n")
 }
 
-// destination returns the options that choose the stanza and its place. Members that share it may differ in the others.
-func (b backRestLine) destination() string {
-	chooses := optionNamed(`stanza|repo\d*-(path|s3-bucket|gcs-bucket|azure-container)`)
-	options := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !chooses(o) })
-	slices.Sort(options)
-	return strings.Join(options, " ")
-}
-
 // CheckArchive adds to an upgrade's findings whether the new version can be archived. Every member may become the primary.
 func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *events.Findings) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
 	if err != nil {
 		f.Refuse("cannot tell where WAL is archived, because archive_command can't be read: %v", err)
 	}
-	f.Stanza = events.NoStanza
 	if !on || f.To <= f.From {
 		return
 	}
@@ -63,9 +54,6 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	}
 	b, direct := asArchivePush(command)
 	if direct {
-		f.Stanza = b.destination()
-	}
-	if primary && direct {
 		m.checkOnlyWriter(ctx, b, f)
 	}
 	switch other := mayFillAnotherArchive(command); {
@@ -77,8 +65,7 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 		f.Note("pgBackRest's stanza is upgraded when the cluster opens; restore_command is left out until --finish")
 	case direct:
 		f.NeedsHold = true
-		f.Note("pgBackRest's stanza is upgraded when the cluster opens, but any other archive is yours to prepare; " +
-			"restore_command is left out until --finish")
+		f.Note("pgBackRest's stanza is upgraded, but any other archive is yours to prepare; restore_command is left out until --finish")
 	default:
 		f.NeedsHold = true
 		f.Note("the new version's WAL needs an archive of its own (pgBackRest: stanza-upgrade), and a new backup; " +

@@ -76,15 +76,3 @@ func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyTheStanzaAndItsPlaceTellArchivesApart(t *testing.T) {
-	for command, want := range map[string]string{
-		"pgbackrest --config=/a.conf --stanza main archive-push %p":              "--stanza=main",
-		"pgbackrest --stanza=main --repo1-path=/b --log-path=/c archive-push %p": "--repo1-path=/b --stanza=main",
-		"pgbackrest archive-push %p":                                             "",
-	} {
-		if b, ok := asArchivePush(command); !ok || b.destination() != want {
-			t.Errorf("%s: got %q, want %q", command, b.destination(), want)
-		}
-	}
-}

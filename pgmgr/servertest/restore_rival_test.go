@@ -105,7 +105,7 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	p := sources()["pgBackRest"](t)
 	refusals := func(n *node) []string {
 		f := events.Findings{From: 14, To: 15}
-		n.CheckArchive(n.ctx(), true, true, &f)
+		n.CheckArchive(n.ctx(), false, true, &f) // any member may come to upgrade it
 		return f.Problems
 	}
 	p.archiveSettles()

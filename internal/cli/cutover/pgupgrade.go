@@ -24,8 +24,7 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 			"As a check, each member first starts the new version with its own configuration. The primary also checks the\n" +
 			"slots and the schema, and runs `pg_upgrade --check`. Then the cluster stops, the primary is upgraded and\n" +
 			"starts again, and ANALYZE runs. data_dir stays the same, and the agents remember the new bin_dir.\n" +
-			"The upgrade and its check need --hold if WAL is archived by anything but a plain `pgbackrest archive-push`,\n" +
-			"or if a standby's command names another stanza or repository.\n\n" +
+			"If WAL is archived by anything but a plain `pgbackrest archive-push`, the upgrade and its check need --hold.\n\n" +
 			"By default the files are cloned if the file system supports it, or else copied, and the standbys are\n" +
 			"reinitialized. With --link, the primary and the standbys reuse their files, which is fast at any size. That\n" +
 			"makes their old data unusable. To allow a rollback, one standby keeps a copy, and needs twice the disk space.\n\n" + changingHelp,
@@ -62,19 +61,6 @@ func pgUpgradeCommand(a *session.App) *cobra.Command {
 	cmd.RunE = cmdline.OnCluster(a, func(ctx context.Context, s *session.Session, c session.Cluster) error { return runChange(ctx, s, c, o) })
 	changingFlags(a, cmd, &o)
 	return cmd
-}
-
-// checkStanza adds to a member's findings that its stanza is not the primary's, which is the only one that Regent upgrades.
-func checkStanza(f, primary *events.Findings, held bool) {
-	if f.Stanza == "" || f.Stanza == events.NoStanza || primary.Stanza == "" || f.Stanza == primary.Stanza {
-		return
-	}
-	const other = "the archive (%s) is not the primary's, and would refuse the new version's WAL after a switchover: "
-	if held {
-		f.Note(other+"once this member has the new data, run pgBackRest's `stanza-upgrade --no-online` on its host", f.Stanza)
-	} else {
-		f.Refuse(other+"give --hold, and upgrade it before --open", f.Stanza)
-	}
 }
 
 // planUpgrade completes the change with the primary's findings, and prints the plan.

@@ -51,8 +51,7 @@ func checkChange(ctx context.Context, s *session.Session, c session.Cluster, p *
 	var lines []string
 	who := map[string][]events.NodeName{}
 	for _, name := range p.Members {
-		f := *p.Reports[name].Findings
-		checkStanza(&f, p.Reports[p.Primary].Findings, p.Hold)
+		f := p.Reports[name].Findings
 		for i, text := range slices.Concat(f.Problems, f.Notes) {
 			line := "Note: " + text
 			if i < len(f.Problems) {

@@ -157,9 +157,6 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
 		if ch.Served && ch.Kind == cutover.Upgrade {
 			s.Println(archiveAdvice(ch))
-			if ch.Archive == events.ArchiveReady {
-				s.Println("If you have prepared any other archive for the new version, such as a standby's stanza, do that again for this one.")
-			}
 		}
 	case ch.Held():
 		next := "--open or --revert"
@@ -169,7 +166,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.Printf("Cluster %s runs on the new data, closed to applications. Check it as the superuser, then use %s.\n", s.Name, next)
 		if ch.Kind == cutover.Upgrade {
 			s.Println("The new version begins at timeline 1. Before --open, give it its own place in each archive.\n" +
-				"Regent upgrades only the primary's pgBackRest stanza, and only if the check has said so.")
+				"Regent does that only if the check has said that it upgrades pgBackRest's stanza.")
 		}
 	case ch.Kind == cutover.Upgrade:
 		s.Printf("Cluster %s runs PostgreSQL %d.\n%s\n", s.Name, ch.To.Major, archiveAdvice(ch))
