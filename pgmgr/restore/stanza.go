@@ -54,7 +54,7 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 	}
 	b, direct := asArchivePush(command)
 	if direct {
-		m.checkOnlyWriter(ctx, b, f)
+		m.checkOnlyWriter(ctx, b, primary, f)
 	}
 	switch other := mayFillAnotherArchive(command); {
 	case other && !held:
@@ -87,8 +87,8 @@ func (m *Restorer) CheckArchive(ctx context.Context, primary, held bool, f *even
 }
 
 // checkOnlyWriter keeps a copy of a cluster from taking the stanza from the original, whose WAL would be refused from then on. A
-// copy that is on the original's timeline fails to archive instead.
-func (m *Restorer) checkOnlyWriter(ctx context.Context, b backRestLine, f *events.Findings) {
+// copy that is on the original's timeline fails to archive instead. A standby is checked too, because it may have another stanza.
+func (m *Restorer) checkOnlyWriter(ctx context.Context, b backRestLine, primary bool, f *events.Findings) {
 	own := m.ReadOwn(ctx, events.RestoreOptions{})
 	lineage, _ := own.lineage(own.Timeline) // the first timeline has none
 	s, err := b.info(ctx)
@@ -100,9 +100,16 @@ func (m *Restorer) checkOnlyWriter(ctx context.Context, b backRestLine, f *event
 	if err == nil && len(all) > 0 {
 		other, err = b.rival(ctx, all, course{timeline: own.Timeline, lineage: lineage})
 	}
-	if err != nil {
+	_, foreign := s.needsUpgrade(own.control.SystemID, own.control.SystemID)
+	switch {
+	case err != nil && primary:
 		f.Refuse("cannot tell whether another cluster writes to the archive: %v. Make `pgbackrest info` and `pgbackrest repo-ls` work", err)
-	} else if time.Since(other.last) < time.Hour {
+	case err != nil:
+		f.Note("this standby can't read its archive: %v", err)
+	case foreign != nil: // as when this member has not led since the last upgrade or rollback
+		f.Refuse("%v", foreign)
+	case !primary && other.timeline > own.Timeline: // a delayed standby doesn't know its primary's latest timeline
+	case time.Since(other.last) < time.Hour:
 		f.Refuse("another server has written timeline %d to the stanza %s until %s, and the upgrade would lock it out. If this cluster "+
 			"is a copy, give it its own stanza. Otherwise stop that server, and wait for an hour", other.timeline, s.Name, LogTime(other.last))
 	}
@@ -144,16 +151,19 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (e
 	if err != nil {
 		return "", err
 	}
-	if due, err := s.needsUpgrade(before, control.SystemID); err != nil || !due {
-		return events.ArchiveReady, err
-	}
-	more := append(slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !optionNamed("lock-path|log-path")(o) }),
-		"--no-online", "--pg1-path="+m.Config().DataDir) // so it needs no login
-	if _, err := b.ask(ctx, "stanza-upgrade", more...); err != nil {
+	due, err := s.needsUpgrade(before, control.SystemID)
+	if err != nil {
 		return "", err
 	}
-	m.Log.Info("pgBackRest's stanza is upgraded", "stanza", s.Name)
-	m.WakeArchiver()
+	if due {
+		more := append(slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !optionNamed("lock-path|log-path")(o) }),
+			"--no-online", "--pg1-path="+m.Config().DataDir) // so it needs no login
+		if _, err := b.ask(ctx, "stanza-upgrade", more...); err != nil {
+			return "", err
+		}
+		m.Log.Info("pgBackRest's stanza is upgraded, and needs a new backup", "stanza", s.Name)
+	}
+	m.WakeArchiver() // also if the operator has upgraded it
 	return events.ArchiveReady, nil
 }
 
@@ -169,7 +179,7 @@ func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) 
 	for _, system := range current {
 		if system != now && system != before {
 			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+
-				"if no other cluster uses it, run `pgbackrest stanza-upgrade`", s.Name, system)
+				"if no other cluster uses it, run `pgbackrest stanza-upgrade --no-online`", s.Name, system)
 		}
 		due = due || system != now
 	}

@@ -103,24 +103,40 @@ func TestARehearsalThatWritesToTheArchiveMisleadsNoRestore(t *testing.T) {
 func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	testset.OnlyAll(t)
 	p := sources()["pgBackRest"](t)
-	refusals := func(n *node) []string {
+	const primary, standby = true, false
+	check := func(n *node, role bool) events.Findings {
 		f := events.Findings{From: 14, To: 15}
-		n.CheckArchive(n.ctx(), false, true, &f) // any member may come to upgrade it
-		return f.Problems
+		n.CheckArchive(n.ctx(), role, true, &f)
+		return f
 	}
 	p.archiveSettles()
-	if got := refusals(p.node); len(got) > 0 {
+	if got := check(p.node, primary).Problems; len(got) > 0 {
 		t.Errorf("the only cluster is refused: %q", got)
 	}
 	n := p.newHost()
 	n.must("bootstrap", n.Bootstrap(n.ctx()))
-	n.startPrimary().archiveSettles()
+	n.startPrimary().insert(1)
+	n.archiveSettles()
+	wantFinding(t, check(p.node, primary).Problems, "has written timeline 2 to the stanza shop")
+	if got := check(p.node, standby).Problems; len(got) > 0 {
+		t.Errorf("a standby on an earlier timeline takes its primary for another cluster: %q", got)
+	}
 	p.insert(1)
 	p.archiveSettles()
-	wantFinding(t, refusals(n), "has written timeline 1 to the stanza shop")
+	for _, role := range []bool{primary, standby} {
+		wantFinding(t, check(n, role).Problems, "has written timeline 1 to the stanza shop")
+	}
+
+	later := emptyNode(t, "u") // it has the stanza of other data
+	later.must("bootstrap", later.Bootstrap(later.ctx()))
+	later.param("archive_mode", "on")
+	later.param("archive_command", n.sql("SHOW archive_command"))
+	wantFinding(t, check(later, standby).Problems, "is for other data", "stanza-upgrade --no-online")
+
 	p.must("lose the share", os.Rename(p.archive, p.archive+".away"))
 	t.Cleanup(func() { _ = os.Rename(p.archive+".away", p.archive) })
-	wantFinding(t, refusals(n), "cannot tell whether another cluster writes")
+	wantFinding(t, check(n, primary).Problems, "cannot tell whether another cluster writes")
+	wantFinding(t, check(n, standby).Notes, "can't read its archive")
 }
 
 func TestABootstrapStaysClosedAfterAGapUntilTheLossIsAccepted(t *testing.T) {
