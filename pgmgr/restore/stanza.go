@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kballard/go-shellquote"
+
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/base/backrest"
 	"github.com/pgregent/regent/pgmgr/pgconf"
@@ -100,12 +102,12 @@ func (m *Restorer) checkOnlyWriter(ctx context.Context, b backRestLine, primary 
 	if err == nil && len(all) > 0 {
 		other, err = b.rival(ctx, all, course{timeline: own.Timeline, lineage: lineage})
 	}
-	_, foreign := s.needsUpgrade(own.control.SystemID, own.control.SystemID)
+	_, foreign := s.needsUpgrade(own.control.SystemID, own.control.SystemID, m.upgradeByHand(ctx, b))
 	switch {
 	case err != nil && primary:
 		f.Refuse("cannot tell whether another cluster writes to the archive: %v. Make `pgbackrest info` and `pgbackrest repo-ls` work", err)
 	case err != nil:
-		f.Note("this standby can't read its archive: %v", err)
+		f.Note("this standby can't read its archive, so archiving may fail when it leads: %v", err)
 	case foreign != nil: // as when this member has not led since the last upgrade or rollback
 		f.Refuse("%v", foreign)
 	case !primary && other.timeline > own.Timeline: // a delayed standby doesn't know its primary's latest timeline
@@ -151,14 +153,12 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (e
 	if err != nil {
 		return "", err
 	}
-	due, err := s.needsUpgrade(before, control.SystemID)
+	due, err := s.needsUpgrade(before, control.SystemID, m.upgradeByHand(ctx, b))
 	if err != nil {
 		return "", err
 	}
 	if due {
-		more := append(slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !optionNamed("lock-path|log-path")(o) }),
-			"--no-online", "--pg1-path="+m.Config().DataDir) // so it needs no login
-		if _, err := b.ask(ctx, "stanza-upgrade", more...); err != nil {
+		if _, err := b.ask(ctx, "stanza-upgrade", m.upgradeOptions(b)...); err != nil {
 			return "", err
 		}
 		m.Log.Info("pgBackRest's stanza is upgraded, and needs a new backup", "stanza", s.Name)
@@ -167,8 +167,19 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (e
 	return events.ArchiveReady, nil
 }
 
+// upgradeOptions let stanza-upgrade work without a login, and on a standby.
+func (m *Restorer) upgradeOptions(b backRestLine) []string {
+	paths := slices.DeleteFunc(slices.Clone(b.options), func(o string) bool { return !optionNamed("lock-path|log-path")(o) })
+	return append(paths, "--no-online", "--pg1-path="+m.Config().DataDir)
+}
+
+// upgradeByHand is the command line that UpgradeStanza runs, for an operator's shell.
+func (m *Restorer) upgradeByHand(ctx context.Context, b backRestLine) string {
+	return shellquote.Join(b.command(ctx, "stanza-upgrade", m.upgradeOptions(b)...).Args...)
+}
+
 // needsUpgrade fails unless every repository has the stanza, for one of the two systems.
-func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) {
+func (s stanza) needsUpgrade(before, now events.SystemID, byHand string) (due bool, err error) {
 	current := map[int]events.SystemID{}
 	for _, db := range s.DB { // they are in order
 		current[db.Repo] = events.SystemID(db.System)
@@ -179,7 +190,7 @@ func (s stanza) needsUpgrade(before, now events.SystemID) (due bool, err error) 
 	for _, system := range current {
 		if system != now && system != before {
 			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+
-				"if no other cluster uses it, run `pgbackrest stanza-upgrade --no-online`", s.Name, system)
+				"if no other cluster uses it, run `%s` on this member, as PostgreSQL's user", s.Name, system, byHand)
 		}
 		due = due || system != now
 	}

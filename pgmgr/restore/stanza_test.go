@@ -41,7 +41,7 @@ func TestOnlyTheClustersOwnStanzaIsUpgraded(t *testing.T) {
 		if err := json.Unmarshal([]byte(info), &s); err != nil {
 			t.Fatal(err)
 		}
-		due, err := s.needsUpgrade("1", "2")
+		due, err := s.needsUpgrade("1", "2", "")
 		got := map[bool]string{true: "due", false: "done"}[due]
 		if err != nil {
 			got = err.Error()

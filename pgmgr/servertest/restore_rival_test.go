@@ -127,16 +127,22 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 		wantFinding(t, check(n, role).Problems, "has written timeline 1 to the stanza shop")
 	}
 
-	later := emptyNode(t, "u") // it has the stanza of other data
-	later.must("bootstrap", later.Bootstrap(later.ctx()))
-	later.param("archive_mode", "on")
-	later.param("archive_command", n.sql("SHOW archive_command"))
-	wantFinding(t, check(later, standby).Problems, "is for other data", "stanza-upgrade --no-online")
-
 	p.must("lose the share", os.Rename(p.archive, p.archive+".away"))
 	t.Cleanup(func() { _ = os.Rename(p.archive+".away", p.archive) })
 	wantFinding(t, check(n, primary).Problems, "cannot tell whether another cluster writes")
 	wantFinding(t, check(n, standby).Notes, "can't read its archive")
+	p.must("get the share back", os.Rename(p.archive+".away", p.archive))
+
+	later := emptyNode(t, "u") // it has the stanza of other data
+	later.must("bootstrap", later.Bootstrap(later.ctx()))
+	later.param("archive_mode", "on")
+	later.param("archive_command", n.sql("SHOW archive_command"))
+	problems := check(later, standby).Problems
+	wantFinding(t, problems, "is for other data")
+	later.shell(strings.Split(problems[0], "`")[1])
+	if got := check(later, standby).Problems; len(got) > 0 {
+		t.Errorf("refused after the command that %q advises: %q", problems, got)
+	}
 }
 
 func TestABootstrapStaysClosedAfterAGapUntilTheLossIsAccepted(t *testing.T) {
