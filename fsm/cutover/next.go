@@ -63,6 +63,8 @@ type Decision struct {
 const (
 	// tries is how often a step may fail in a row before the change is rolled back, if that is possible.
 	tries = 5
+	// stuckAfter is the number of failures after which waiting won't help.
+	stuckAfter = 3 * tries
 	// archiveTries is how often the archive may fail before ANALYZE goes first.
 	archiveTries = 3
 	// reuseTries is how often the new primary may be unreachable before a standby makes a full copy instead.

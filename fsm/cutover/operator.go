@@ -46,6 +46,11 @@ func (c *Change) PlanReuse(in Cluster) {
 
 // Begin makes a checked proposal the change under way.
 func (r *Record) Begin(c Change, now time.Time) {
+	for _, name := range c.Members {
+		if f := c.Reports[name].Findings; f != nil && f.NeedsHold {
+			c.OtherArchives = append(c.OtherArchives, name)
+		}
+	}
 	c.Format, c.Reports, c.Down = Format, nil, now
 	r.Generation, r.Proposed, r.Change = c.From, nil, c
 	r.enter(Stopping, now)

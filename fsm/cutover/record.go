@@ -104,6 +104,8 @@ type Change struct {
 	// `regent backup`.
 	Archive events.ArchiveState `json:"archive,omitempty"`
 	BacksUp bool                `json:"backs_up,omitempty"`
+	// OtherArchives are the members whose check has found an archive that the operator must prepare.
+	OtherArchives []events.NodeName `json:"other_archives,omitempty"`
 	// Gap says why a restore to the end of the archive lacks WAL.
 	Gap string `json:"gap,omitempty"`
 	// Down and Up are the ends of the outage.
@@ -162,7 +164,7 @@ type Report struct {
 }
 
 // Stuck reports whether a step has failed so often that waiting won't help. The agent keeps trying all the same.
-func (r Report) Stuck() bool { return r.Problem != "" && r.Failures >= 3*tries }
+func (r Report) Stuck() bool { return r.Problem != "" && r.Failures >= stuckAfter }
 
 // Reach is the end of a data directory's WAL; zero: it isn't known.
 type Reach struct {

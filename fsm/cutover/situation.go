@@ -100,6 +100,15 @@ type Memory struct {
 	Waited time.Duration `json:"waited,omitempty"`
 }
 
+// Backoff is how much longer a failed step may wait for its next try. Preparing the archive can fail for months, while the cluster
+// serves, and each failure is a write to the store.
+func (m Memory) Backoff(step Step) time.Duration {
+	if step == PrepareArchive && m.Failing == step && m.Failures >= stuckAfter {
+		return 30 * time.Second
+	}
+	return 0
+}
+
 // Cluster is what the decisions need from the store's other keys.
 type Cluster struct {
 	System   events.SystemID `json:"system,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -95,7 +96,7 @@ func (j *job) backUp(ctx context.Context) error {
 		return nil
 	}
 	c, unread := j.view(ctx)
-	skip, err := j.needless(c, unread)
+	skip, err := j.needless(ctx, c, unread)
 	var catalog *restore.Catalog
 	if !skip {
 		catalog, err = j.makeBackup(ctx, c, server)
@@ -212,10 +213,25 @@ func (j *job) lastGood(c session.Cluster) health.BackupRun {
 	return last
 }
 
+// predatesRollback reports whether a backup has ended before an upgrade was rolled back. pgBackRest then begins another archive, and
+// makes no member from an earlier backup.
+func predatesRollback(ended time.Time, ch cutover.Change) bool {
+	return ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && ended.Before(ch.Up)
+}
+
+// wentElsewhere reports whether the last backup since an upgrade is another member's, and this one's repository has none.
+func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, ch cutover.Change) bool {
+	if ch.Kind != cutover.Upgrade || !ch.Served || last.Member == "" || last.Member == j.config.Name {
+		return false
+	}
+	catalog, _ := j.catalog(ctx) // lookIntoRepository reports it
+	return catalog != nil &&
+		!slices.ContainsFunc(catalog.Backups, func(b restore.ListedBackup) bool { return b.Present && !predatesRollback(b.Ended, ch) })
+}
+
 // suffices reports whether the flags call for no backup after that one.
 func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
-	// After a rollback pgBackRest begins another archive, and makes no member from an earlier backup.
-	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
+	if predatesRollback(last.Ended, c.Record.Change) {
 		return false
 	}
 	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
@@ -224,13 +240,13 @@ func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
 // record, because a backup too many does no harm.
-func (j *job) needless(c session.Cluster, unread error) (bool, error) {
+func (j *job) needless(ctx context.Context, c session.Cluster, unread error) (bool, error) {
 	if c.Record.Change.Halts() || c.Record.Change.Held() { // it may yet be reverted, and its WAL is not archived
 		return true, session.Fail("No backup was made: the cluster is being upgraded or restored, and is not open yet")
 	}
 	last := j.lastGood(c)
 	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
-	if j.suffices(last, c) {
+	if j.suffices(last, c) && !j.wentElsewhere(ctx, last, c.Record.Change) {
 		j.app.Printf("No backup is needed. The last one ended %s ago.\n", max(time.Since(last.Ended), 0).Round(time.Second))
 		return true, nil
 	}

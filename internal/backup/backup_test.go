@@ -16,6 +16,7 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/internal/cli/clitest"
+	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -247,6 +248,31 @@ func TestTheFirstBackupWaitsForTheClusterAndIsMadeOnce(t *testing.T) {
 	m.begin("--first").ends(0, "No backup is needed", 1)
 	m.Set("-" + backups.Key)
 	m.begin("--first").ends(0, "No backup is needed", 1) // the host remembers it
+}
+
+func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
+	m := newMember(t, "true").start()
+	file, err := os.ReadFile(m.Dir + "/patroni.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.Write(strings.Replace(string(file), "postgresql: {", "postgresql: {bin_dir: "+pgtest.BinDir(t)+
+		", create_replica_methods: [b], b: {command: "+m.Dir+"/pgbackrest --stanza=s restore, no_params: true}, ", 1))
+	_, control, _ := strings.Cut(m.tool("pg_controldata"), "Database system identifier:")
+	lastBackupIsOf := func(db int) {
+		info := fmt.Sprintf(`[{"name":"s","db":[{"id":1,"system-id":1},{"id":2,"system-id":%s}],`+
+			`"backup":[{"label":"F","type":"full","database":{"id":%d}}]}]`, strings.Fields(control)[0], db)
+		if err := os.WriteFile(m.Dir+"/pgbackrest", []byte("#!/bin/sh\necho '"+info+"'\n"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	m.storeGood(time.Minute, `,"member":"pg01"`)
+	m.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade","phase":"finished","served":true}}`)
+	lastBackupIsOf(2)
+	m.begin("--first").ends(0, "No backup is needed", 0)
+	lastBackupIsOf(1)
+	m.begin("--first").ends(0, "is done", 1)
+	m.begin("--first").ends(0, "No backup is needed", 1)
 }
 
 func TestAnOverdueBackupIsMadeUpFor(t *testing.T) {

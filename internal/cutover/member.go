@@ -29,7 +29,8 @@ type Options struct {
 	Log     *slog.Logger
 	// Secrets removes secrets from what the steps write to the store and the journal.
 	Secrets *scrub.Scrubber
-	// BackUp starts a backup, unless the current data has one, and doesn't wait for it. It returns false if it can't. It may be nil.
+	// BackUp starts a backup, unless the repository has one of the current data, and doesn't wait. It returns false if it can't.
+	// It may be nil.
 	BackUp func() bool
 }
 
@@ -196,6 +197,11 @@ func (m *Member) awaitNextTry(ctx context.Context) {
 		}
 	}
 	routines.Pause(ctx, again)
+	if longer := m.memory.Backoff(m.decided.Step); longer > 0 {
+		ctx, cancel := context.WithTimeout(ctx, longer)
+		defer cancel()
+		m.idle(ctx)
+	}
 }
 
 // idle waits until the decision seems to have changed. While suspended, it also returns when it is time to reread the

@@ -1,6 +1,7 @@
 package cutover
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -165,21 +166,20 @@ func (j *job) analyze(ctx context.Context) error {
 	})
 }
 
-// prepareArchive also starts a backup on the first primary, because the earlier ones don't fit the current data. One that fails is
-// reported and repeated like any other, by `regent backup`.
+// prepareArchive also starts a backup, because the earlier ones don't fit the current data. One that fails is reported and
+// repeated like any other, by `regent backup`.
 func (j *job) prepareArchive(ctx context.Context) error {
 	before := j.change.From.System
 	if j.change.Back {
 		before = j.change.To.System
 	}
-	state, err := j.pg.UpgradeStanza(ctx, before)
+	state, err := j.pg.UpgradeStanza(ctx, before, cmp.Or(j.change.Up, j.change.Down))
 	if err != nil {
 		return err
 	}
-	first := j.change.Archive == ""
-	backsUp := first && state != events.ArchiveManual && j.BackUp != nil && j.BackUp()
+	backsUp := state != events.ArchiveManual && j.BackUp != nil && j.BackUp()
 	return j.update(ctx, func(r *cutover.Record) {
-		if first {
+		if r.Change.Archive == "" {
 			r.Change.Archive, r.Change.BacksUp = state, backsUp
 		}
 		r.Change.Tell(j.Name, func(r *cutover.Report) { r.Prepared = true })

@@ -2,6 +2,7 @@ package cutover
 
 import (
 	"context"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
@@ -58,7 +59,7 @@ type Server interface {
 	PrepareToLead(ctx context.Context, cluster events.SystemID, beyond events.Timeline) error
 	EnsureRoles(ctx context.Context) error
 	Analyze(ctx context.Context, g *pgmgr.Gauge) error
-	UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error)
+	UpgradeStanza(ctx context.Context, before events.SystemID, left time.Time) (events.ArchiveState, error)
 	// HoldsClients reports whether pg_hba.conf keeps applications out.
 	HoldsClients() bool
 	// VerifyHold fails unless the running server is held.

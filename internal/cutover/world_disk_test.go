@@ -300,7 +300,7 @@ func (n *node) EnsureRoles(ctx context.Context) error { return n.do(ctx, "create
 
 func (n *node) Analyze(ctx context.Context, _ *pgmgr.Gauge) error { return n.do(ctx, "analyze") }
 
-func (n *node) UpgradeStanza(ctx context.Context, _ events.SystemID) (events.ArchiveState, error) {
+func (n *node) UpgradeStanza(ctx context.Context, _ events.SystemID, _ time.Time) (events.ArchiveState, error) {
 	return events.ArchiveReady, n.do(ctx, "upgrade the stanza")
 }
 

@@ -222,6 +222,11 @@ func (b backRestLine) Backups(ctx context.Context, more ...string) ([]backup, er
 	return s.backups(), nil
 }
 
+// archiveOf returns the directory of a system's WAL in its repository.
+func (s stanza) archiveOf(db backrest.System) string {
+	return fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID)
+}
+
 func (s stanza) backups() (all []backup) {
 	for _, reported := range s.Backup {
 		k := backup{Backup: reported}
@@ -237,7 +242,7 @@ func (s stanza) backups() (all []backup) {
 		}
 		for _, db := range slices.Backward(s.DB) {
 			if db.Repo == k.Database.Repo && events.SystemID(db.System) == k.system && pgmgr.Atoi(db.Version) == k.Major {
-				k.archives = append(k.archives, fmt.Sprintf("archive/%s/%s-%d", s.Name, db.Version, db.ID))
+				k.archives = append(k.archives, s.archiveOf(db))
 			}
 		}
 		for _, a := range s.Archive {

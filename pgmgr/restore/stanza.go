@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -133,8 +134,9 @@ func (m *Restorer) backRestBehind(command string) string {
 }
 
 // UpgradeStanza makes pgBackRest accept this primary's data in place of that of the system before. The old backups stay.
-// It does nothing unless archive_command calls pgBackRest, and never takes a stanza from any other system.
-func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (events.ArchiveState, error) {
+// It does nothing unless archive_command calls pgBackRest. It never takes a stanza from any other system, nor from a cluster that has
+// written to it since left, when this one had stopped using the system before.
+func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID, left time.Time) (events.ArchiveState, error) {
 	command, on, err := m.PrimaryArchiveCommand(ctx)
 	b, direct := asArchivePush(command)
 	switch {
@@ -158,6 +160,10 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (e
 		return "", err
 	}
 	if due {
+		if err := b.mustBeUnused(ctx, s, before, left); err != nil {
+			return "", fmt.Errorf("%w. If this cluster is a copy, give this member a stanza of its own. If no other cluster uses it, "+
+				"run `%s` on this member, as PostgreSQL's user", err, m.upgradeByHand(ctx, b))
+		}
 		if _, err := b.ask(ctx, "stanza-upgrade", m.upgradeOptions(b)...); err != nil {
 			return "", err
 		}
@@ -165,6 +171,38 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID) (e
 	}
 	m.WakeArchiver() // also if the operator has upgraded it
 	return events.ArchiveReady, nil
+}
+
+// mustBeUnused fails if a system's archive has got WAL after a time, or can't be listed. The upgrade's check may be months old.
+func (b backRestLine) mustBeUnused(ctx context.Context, s stanza, system events.SystemID, since time.Time) error {
+	since = since.Add(time.Minute) // the repository has another clock
+	if time.Now().Before(since) {
+		return nil
+	}
+	for _, db := range s.current() {
+		if events.SystemID(db.System) != system {
+			continue
+		}
+		wal := archivedWAL{}
+		if err := b.with("repo", "--repo="+strconv.Itoa(db.Repo)).list(ctx, s.archiveOf(db), wal); err != nil {
+			return fmt.Errorf("cannot tell whether another cluster writes to the stanza %s: %w", s.Name, err)
+		}
+		for _, seconds := range wal {
+			if at := time.Unix(seconds, 0); at.After(since) {
+				return fmt.Errorf("the stanza %s has got WAL of the former data from another server, at %s", s.Name, LogTime(at))
+			}
+		}
+	}
+	return nil
+}
+
+// current returns the system that the stanza is for, in each repository.
+func (s stanza) current() map[int]backrest.System {
+	current := map[int]backrest.System{}
+	for _, db := range s.DB { // they are in order
+		current[db.Repo] = db
+	}
+	return current
 }
 
 // upgradeOptions let stanza-upgrade work without a login, and on a standby.
@@ -180,14 +218,12 @@ func (m *Restorer) upgradeByHand(ctx context.Context, b backRestLine) string {
 
 // needsUpgrade fails unless every repository has the stanza, for one of the two systems.
 func (s stanza) needsUpgrade(before, now events.SystemID, byHand string) (due bool, err error) {
-	current := map[int]events.SystemID{}
-	for _, db := range s.DB { // they are in order
-		current[db.Repo] = events.SystemID(db.System)
-	}
+	current := s.current()
 	if len(current) < max(1, len(s.Repo)) {
 		return false, fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
 	}
-	for _, system := range current {
+	for _, db := range current {
+		system := events.SystemID(db.System)
 		if system != now && system != before {
 			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+
 				"if no other cluster uses it, run `%s` on this member, as PostgreSQL's user", s.Name, system, byHand)

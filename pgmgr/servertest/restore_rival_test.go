@@ -5,6 +5,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/internal/sandbox/testset"
@@ -137,12 +138,22 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	later.must("bootstrap", later.Bootstrap(later.ctx()))
 	later.param("archive_mode", "on")
 	later.param("archive_command", n.sql("SHOW archive_command"))
+	original := events.SystemID(p.sql("SELECT system_identifier FROM pg_control_system()"))
+	if _, err := later.UpgradeStanza(later.ctx(), original, time.Now().Add(-time.Hour)); err == nil ||
+		!strings.Contains(err.Error(), "WAL of the former data from another server") {
+		t.Errorf("an upgraded copy has taken the stanza that the original still writes to: %v", err)
+	}
 	problems := check(later, standby).Problems
 	wantFinding(t, problems, "is for other data")
 	later.shell(strings.Split(problems[0], "`")[1])
 	if got := check(later, standby).Problems; len(got) > 0 {
 		t.Errorf("refused after the command that %q advises: %q", problems, got)
 	}
+	control, err := later.Control(later.ctx())
+	p.must("read the control file", err)
+	_, err = p.UpgradeStanza(p.ctx(), control.SystemID, time.Now().Add(-time.Hour))
+	p.must("take back a stanza that nobody has written to", err)
+	wantFinding(t, check(later, standby).Problems, "is for other data")
 }
 
 func TestABootstrapStaysClosedAfterAGapUntilTheLossIsAccepted(t *testing.T) {

@@ -14,16 +14,19 @@ type Stanza struct {
 	Status Status
 	Repo   []struct{ Status Status }
 	// DB has the systems that the stanza was for, in each repository, oldest first. Backup is in that order too.
-	DB []struct {
-		Database
-		Version string
-		System  json.Number `json:"system-id"`
-	}
+	DB      []System
 	Backup  []Backup
 	Archive []struct {
 		Database Database
 		Max      string
 	}
+}
+
+// System is the data that a stanza is or was for.
+type System struct {
+	Database
+	Version string
+	System  json.Number `json:"system-id"`
 }
 
 // Status has the code 0 if all is well.

@@ -2,11 +2,15 @@ package cutover_test
 
 import (
 	"bytes"
+	"encoding/json"
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/pgregent/regent/dcs"
+	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/cli/clitest"
 	agents "github.com/pgregent/regent/internal/cutover"
 )
@@ -52,6 +56,29 @@ func TestWhatIsLostIsSaidBeforeThePrompt(t *testing.T) {
 		clitest.Execute(t.Context(), w.Env(strings.NewReader("n\n"), &out, &out), strings.Fields("pg-upgrade "+c.option))
 		if before, _, asked := strings.Cut(out.String(), "[y/N]"); !asked || !strings.Contains(before, c.told) {
 			t.Errorf("%s:\n%s", c.option, &out)
+		}
+	}
+}
+
+func TestARollbackRemindsOfTheArchivesThatTheOperatorHasPrepared(t *testing.T) {
+	for _, other := range []bool{false, true} {
+		var r cutover.Record
+		r.Begin(cutover.Change{Kind: cutover.Upgrade, Members: []events.NodeName{"pg00"},
+			Reports: map[events.NodeName]cutover.Report{"pg00": {Findings: &events.Findings{NeedsHold: other}}}}, time.Unix(1, 0))
+		c := &r.Change
+		c.Phase, c.Back, c.Served, c.Archive = cutover.Serving, true, true, events.ArchiveReady
+		c.Tell("pg00", func(report *cutover.Report) { report.Tidied = r.Serial })
+		stored, err := json.Marshal(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		w := clitest.New(t)
+		w.Set(`members/pg00 {"state":"running","role":"primary","regent":"1"}`)
+		w.Set(agents.Key + " " + string(stored))
+		var out bytes.Buffer
+		clitest.Execute(t.Context(), w.Env(strings.NewReader(""), &out, &out), []string{"pg-upgrade", "--resume"})
+		if !strings.Contains(out.String(), "is back at its data") || strings.Contains(out.String(), "another archive of pg00") != other {
+			t.Errorf("with another archive: %t\n%s", other, &out)
 		}
 	}
 }
