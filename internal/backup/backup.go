@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/pgregent/regent/internal/client/session"
 	"github.com/pgregent/regent/internal/config"
 	"github.com/pgregent/regent/internal/health"
+	"github.com/pgregent/regent/pgmgr"
 	"github.com/pgregent/regent/pgmgr/restore"
 )
 
@@ -213,29 +213,21 @@ func (j *job) lastGood(c session.Cluster) health.BackupRun {
 	return last
 }
 
-// predatesRollback reports whether a backup has ended before an upgrade was rolled back. pgBackRest then begins another archive, and
-// makes no member from an earlier backup.
-func predatesRollback(ended time.Time, ch cutover.Change) bool {
-	return ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && ended.Before(ch.Up)
-}
-
-// wentElsewhere reports whether the last backup since an upgrade is another member's, and this one's repository has none.
-func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, ch cutover.Change) bool {
-	if ch.Kind != cutover.Upgrade || !ch.Served || last.Member == "" || last.Member == j.config.Name {
-		return false
-	}
-	catalog, _ := j.catalog(ctx) // lookIntoRepository reports it
-	return catalog != nil &&
-		!slices.ContainsFunc(catalog.Backups, func(b restore.ListedBackup) bool { return b.Present && !predatesRollback(b.Ended, ch) })
-}
-
 // suffices reports whether the flags call for no backup after that one.
 func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
-	if predatesRollback(last.Ended, c.Record.Change) {
+	// After a rollback pgBackRest begins another archive, and makes no member from an earlier backup.
+	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
 		return false
 	}
 	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
 		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now()))
+}
+
+// wentElsewhere reports whether the first backup after an upgrade is another member's, and this one's stanza may have none.
+func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, ch cutover.Change) bool {
+	byAnother := last.Member != "" && last.Member != j.config.Name
+	return j.First && byAnother && ch.Kind == cutover.Upgrade && ch.Served &&
+		restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaMayLackBackup(ctx)
 }
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the

@@ -252,27 +252,23 @@ func TestTheFirstBackupWaitsForTheClusterAndIsMadeOnce(t *testing.T) {
 
 func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
 	m := newMember(t, "true").start()
-	file, err := os.ReadFile(m.Dir + "/patroni.yml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	m.Write(strings.Replace(string(file), "postgresql: {", "postgresql: {bin_dir: "+pgtest.BinDir(t)+
-		", create_replica_methods: [b], b: {command: "+m.Dir+"/pgbackrest --stanza=s restore, no_params: true}, ", 1))
-	_, control, _ := strings.Cut(m.tool("pg_controldata"), "Database system identifier:")
-	lastBackupIsOf := func(db int) {
-		info := fmt.Sprintf(`[{"name":"s","db":[{"id":1,"system-id":1},{"id":2,"system-id":%s}],`+
-			`"backup":[{"label":"F","type":"full","database":{"id":%d}}]}]`, strings.Fields(control)[0], db)
-		if err := os.WriteFile(m.Dir+"/pgbackrest", []byte("#!/bin/sh\necho '"+info+"'\n"), 0o700); err != nil {
+	write := func(path, text string) {
+		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
 			t.Fatal(err)
 		}
 	}
-	m.storeGood(time.Minute, `,"member":"pg01"`)
+	write(m.data+"/postgresql.auto.conf", "archive_mode = on\narchive_library = ''\n"+
+		"archive_command = '"+m.Dir+"/pgbackrest --stanza=s archive-push %p'\n")
 	m.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade","phase":"finished","served":true}}`)
-	lastBackupIsOf(2)
-	m.begin("--first").ends(0, "No backup is needed", 0)
-	lastBackupIsOf(1)
-	m.begin("--first").ends(0, "is done", 1)
-	m.begin("--first").ends(0, "No backup is needed", 1)
+	const info = `echo '[{"db":[{"id":1},{"id":2}],"backup":[{"database":{"id":%d}}]}]'`
+	for runs, tool := range []string{fmt.Sprintf(info, 2), fmt.Sprintf(info, 1), "exit 1"} {
+		write(m.Dir+"/pgbackrest", "#!/bin/sh\n"+tool)
+		m.runDir = t.TempDir() // without the record of its last backup
+		m.configure("true")
+		m.storeGood(time.Minute, `,"member":"pg01"`)
+		m.begin("--first").ends(0, "", runs)
+		m.begin("--first").ends(0, "No backup is needed", runs)
+	}
 }
 
 func TestAnOverdueBackupIsMadeUpFor(t *testing.T) {

@@ -173,6 +173,18 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID, le
 	return events.ArchiveReady, nil
 }
 
+// StanzaMayLackBackup reports whether archive_command may fill a stanza that has had no backup since its last stanza-upgrade.
+func (m *Restorer) StanzaMayLackBackup(ctx context.Context) bool {
+	command, _, err := m.PrimaryArchiveCommand(ctx)
+	b, direct := asArchivePush(command)
+	if !direct {
+		return err != nil
+	}
+	s, _ := b.info(ctx) // then it has none
+	current := s.current()
+	return !slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database })
+}
+
 // mustBeUnused fails if a system's archive has got WAL after a time, or can't be listed. The upgrade's check may be months old.
 func (b backRestLine) mustBeUnused(ctx context.Context, s stanza, system events.SystemID, since time.Time) error {
 	since = since.Add(time.Minute) // the repository has another clock
