@@ -106,11 +106,15 @@ func (b backRestLine) rival(ctx context.Context, all []backup, c course) (rival,
 		return rival{}, err
 	}
 	begun, err := b.begun(ctx, all)
-	// A backup ends after its WAL is archived. Later times are those of a copy of the repository, and excuse nothing.
-	if k := all[0]; len(k.Archive.Stop) == 24 && wal[[24]byte([]byte(k.Archive.Stop))] > k.Timestamp.Stop+600 {
+	if wal.copiedAfter(all[0]) { // then the times excuse nothing
 		begun = nil
 	}
 	return wal.rival(c, segmentSize(all), begun), err
+}
+
+// copiedAfter reports whether the times are those of a later copy of the repository. A backup ends after its WAL is archived.
+func (w archivedWAL) copiedAfter(k backup) bool {
+	return len(k.Archive.Stop) == 24 && w[[24]byte([]byte(k.Archive.Stop))] > k.Timestamp.Stop+600
 }
 
 // segmentSize finds the size by which the backups' ends are in their last segments. It prefers the default.

@@ -173,37 +173,63 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID, le
 	return events.ArchiveReady, nil
 }
 
-// StanzaMayLackBackup reports whether archive_command may fill a stanza that has had no backup since its last stanza-upgrade.
-func (m *Restorer) StanzaMayLackBackup(ctx context.Context) bool {
+// StanzaLacksBackup reports whether archive_command fills a stanza that has had no backup since its last stanza-upgrade.
+func (m *Restorer) StanzaLacksBackup(ctx context.Context) (bool, error) {
 	command, _, err := m.PrimaryArchiveCommand(ctx)
 	b, direct := asArchivePush(command)
 	if !direct {
-		return err != nil
+		return false, err
 	}
-	s, _ := b.info(ctx) // then it has none
+	s, err := b.info(ctx)
 	current := s.current()
-	return !slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database })
+	if slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database }) {
+		return false, nil
+	}
+	err = cmp.Or(err, s.incomplete())
+	return err == nil, err
 }
 
-// mustBeUnused fails if a system's archive has got WAL after a time, or can't be listed. The upgrade's check may be months old.
+// mustBeUnused fails if a system's archive has got WAL after a time, or if that is unknown. The upgrade's check may be months old.
 func (b backRestLine) mustBeUnused(ctx context.Context, s stanza, system events.SystemID, since time.Time) error {
 	since = since.Add(time.Minute) // the repository has another clock
 	if time.Now().Before(since) {
 		return nil
 	}
+	const unknown = "cannot tell whether another cluster writes to the stanza %s: %w"
 	for _, db := range s.current() {
 		if events.SystemID(db.System) != system {
 			continue
 		}
 		wal := archivedWAL{}
-		if err := b.with("repo", "--repo="+strconv.Itoa(db.Repo)).list(ctx, s.archiveOf(db), wal); err != nil {
-			return fmt.Errorf("cannot tell whether another cluster writes to the stanza %s: %w", s.Name, err)
-		}
-		for _, seconds := range wal {
-			if at := time.Unix(seconds, 0); at.After(since) {
-				return fmt.Errorf("the stanza %s has got WAL of the former data from another server, at %s", s.Name, LogTime(at))
+		err := b.with("repo", "--repo="+strconv.Itoa(db.Repo)).list(ctx, s.archiveOf(db), wal)
+		for _, a := range s.Archive { // a stanza that only a standby has is empty by rights
+			if a.Database == db.Database && a.Max != "" && len(wal) == 0 {
+				err = cmp.Or(err, errors.New("its WAL has vanished, as when a share is away"))
 			}
 		}
+		if err != nil {
+			return fmt.Errorf(unknown, s.Name, err)
+		}
+		var last int64
+		for _, seconds := range wal {
+			last = max(last, seconds)
+		}
+		backups := slices.DeleteFunc(s.backups(), func(k backup) bool { return k.Database != db.Database })
+		switch at := time.Unix(last, 0); {
+		case !at.After(since):
+		case len(backups) > 0 && wal.copiedAfter(backups[0]):
+			return fmt.Errorf(unknown, s.Name, errors.New("the repository has been copied, and its files have the time of that"))
+		default:
+			return fmt.Errorf("the stanza %s has got WAL of the former data from another server, until %s", s.Name, LogTime(at))
+		}
+	}
+	return nil
+}
+
+// incomplete fails unless every repository has the stanza.
+func (s stanza) incomplete() error {
+	if len(s.current()) < max(1, len(s.Repo)) {
+		return fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
 	}
 	return nil
 }
@@ -230,11 +256,10 @@ func (m *Restorer) upgradeByHand(ctx context.Context, b backRestLine) string {
 
 // needsUpgrade fails unless every repository has the stanza, for one of the two systems.
 func (s stanza) needsUpgrade(before, now events.SystemID, byHand string) (due bool, err error) {
-	current := s.current()
-	if len(current) < max(1, len(s.Repo)) {
-		return false, fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
+	if err := s.incomplete(); err != nil {
+		return false, err
 	}
-	for _, db := range current {
+	for _, db := range s.current() {
 		system := events.SystemID(db.System)
 		if system != now && system != before {
 			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+

@@ -2,8 +2,11 @@ package restore
 
 import (
 	"encoding/json"
+	"fmt"
+	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTheOptionsOfAnArchiveCommand(t *testing.T) {
@@ -73,6 +76,33 @@ func TestEveryArchiveBesideTheStanzaIsSeen(t *testing.T) {
 	} {
 		if got := mayFillAnotherArchive(command); got != want {
 			t.Errorf("%s: %t", command, got)
+		}
+	}
+}
+
+func TestAStanzaIsUnusedOnlyIfItsListingShowsThat(t *testing.T) {
+	const stop, later = "000000010000000000000002", "000000010000000000000003"
+	const backup = `[{"database":{"id":1},"timestamp":{"stop":1000},"archive":{"stop":"` + stop + `"}}]`
+	const filled = `"backup":` + backup + `,"archive":[{"database":{"id":1},"max":"` + later + `"}]`
+	const files = `{"` + stop + `-a":{"time":%d},"` + later + `-b":{"time":%d}}`
+	for _, c := range []struct{ info, listing, want string }{
+		{filled, fmt.Sprintf(files, 1000, 5000), "<nil>"},
+		{filled, fmt.Sprintf(files, 1000, 9000), "from another server"},
+		{filled, fmt.Sprintf(files, 9000, 9000), "the repository has been copied"},
+		{filled, `{}`, "its WAL has vanished"},
+		{filled, `{"cut`, "cannot tell"},
+		{`"archive":[{"database":{"id":1},"max":null}]`, `{}`, "<nil>"},
+	} {
+		var s stanza
+		b := backRestLine{executable: t.TempDir() + "/pgbackrest"}
+		if err := json.Unmarshal([]byte(`{"db":[{"id":1,"system-id":7}],`+c.info+`}`), &s); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(b.executable, []byte("#!/bin/sh\necho '"+c.listing+"'"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(b.mustBeUnused(t.Context(), s, "7", time.Unix(5000, 0))); !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q", c.listing, got, c.want)
 		}
 	}
 }
