@@ -214,20 +214,23 @@ func (j *job) lastGood(c session.Cluster) health.BackupRun {
 }
 
 // suffices reports whether the flags call for no backup after that one.
-func (j *job) suffices(last health.BackupRun, c session.Cluster) bool {
+func (j *job) suffices(ctx context.Context, last health.BackupRun, c session.Cluster) bool {
 	// After a rollback pgBackRest begins another archive, and makes no member from an earlier backup.
 	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
 		return false
 	}
 	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
-		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now()))
+		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now())) && !j.wentElsewhere(ctx, last, c.Record.Change)
 }
 
-// wentElsewhere reports whether the first backup after an upgrade is another member's, and this one's stanza may have none.
+// wentElsewhere reports whether this member's stanza has had no backup since an upgrade, although the cluster has: members may have
+// their own repositories. If that is unknown, only --first makes one, because the others ask again.
 func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, ch cutover.Change) bool {
-	byAnother := last.Member != "" && last.Member != j.config.Name
-	return j.First && byAnother && ch.Kind == cutover.Upgrade && ch.Served &&
-		restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaMayLackBackup(ctx)
+	if last.Member == j.config.Name || ch.Kind != cutover.Upgrade || !ch.Served {
+		return false
+	}
+	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx)
+	return lacks || err != nil && j.First
 }
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
@@ -238,7 +241,7 @@ func (j *job) needless(ctx context.Context, c session.Cluster, unread error) (bo
 	}
 	last := j.lastGood(c)
 	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
-	if j.suffices(last, c) && !j.wentElsewhere(ctx, last, c.Record.Change) {
+	if j.suffices(ctx, last, c) {
 		j.app.Printf("No backup is needed. The last one ended %s ago.\n", max(time.Since(last.Ended), 0).Round(time.Second))
 		return true, nil
 	}

@@ -261,13 +261,26 @@ func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
 		"archive_command = '"+m.Dir+"/pgbackrest --stanza=s archive-push %p'\n")
 	m.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade","phase":"finished","served":true}}`)
 	const info = `echo '[{"db":[{"id":1},{"id":2}],"backup":[{"database":{"id":%d}}]}]'`
-	for runs, tool := range []string{fmt.Sprintf(info, 2), fmt.Sprintf(info, 1), "exit 1"} {
-		write(m.Dir+"/pgbackrest", "#!/bin/sh\n"+tool)
+	has, lacks, runs := fmt.Sprintf(info, 2), fmt.Sprintf(info, 1), 0
+	for _, c := range []struct {
+		tool, flag, by string
+		made           int
+	}{
+		{has, "--first", "pg01", 0},
+		{lacks, "--first", "pg01", 1},
+		{lacks, "--if-overdue", "pg01", 1},
+		{lacks, "--if-overdue", "", 1},
+		{"exit 1", "--first", "pg01", 1},
+		{"exit 1", "--if-overdue", "pg01", 0},
+		{`echo '[{"db":[]}]'`, "--if-overdue", "pg01", 0}, // the share is away
+	} {
+		write(m.Dir+"/pgbackrest", "#!/bin/sh\n"+c.tool)
 		m.runDir = t.TempDir() // without the record of its last backup
 		m.configure("true")
-		m.storeGood(time.Minute, `,"member":"pg01"`)
-		m.begin("--first").ends(0, "", runs)
-		m.begin("--first").ends(0, "No backup is needed", runs)
+		m.storeGood(time.Minute, `,"member":"`+c.by+`"`)
+		runs += c.made
+		m.begin(c.flag).ends(0, "", runs)
+		m.begin(c.flag).ends(0, "No backup is needed", runs)
 	}
 }
 

@@ -68,7 +68,7 @@ func (j *job) scheduled(ctx context.Context) (status string, primary, due bool, 
 	if err != nil || standby {
 		return "This member is a standby. Backups are made on the primary.", false, false, err
 	}
-	if last := j.lastGood(c); j.suffices(last, c) {
+	if last := j.lastGood(c); j.suffices(ctx, last, c) {
 		return "The next backup is due at " + j.Schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), true, false, nil
 	}
 	return "A backup is due.", true, true, nil
