@@ -61,12 +61,15 @@ func TestWhatIsLostIsSaidBeforeThePrompt(t *testing.T) {
 }
 
 func TestARollbackRemindsOfTheArchivesThatTheOperatorHasPrepared(t *testing.T) {
-	for _, other := range []bool{false, true} {
+	for _, row := range []struct {
+		other, said bool
+		archive     events.ArchiveState
+	}{{false, false, events.ArchiveReady}, {true, true, events.ArchiveReady}, {true, false, events.ArchiveManual}} {
 		var r cutover.Record
 		r.Begin(cutover.Change{Kind: cutover.Upgrade, Members: []events.NodeName{"pg00"},
-			Reports: map[events.NodeName]cutover.Report{"pg00": {Findings: &events.Findings{NeedsHold: other}}}}, time.Unix(1, 0))
+			Reports: map[events.NodeName]cutover.Report{"pg00": {Findings: &events.Findings{NeedsHold: row.other}}}}, time.Unix(1, 0))
 		c := &r.Change
-		c.Phase, c.Back, c.Served, c.Archive = cutover.Serving, true, true, events.ArchiveReady
+		c.Phase, c.Back, c.Served, c.Archive = cutover.Serving, true, true, row.archive
 		c.Tell("pg00", func(report *cutover.Report) { report.Tidied = r.Serial })
 		stored, err := json.Marshal(r)
 		if err != nil {
@@ -77,8 +80,8 @@ func TestARollbackRemindsOfTheArchivesThatTheOperatorHasPrepared(t *testing.T) {
 		w.Set(agents.Key + " " + string(stored))
 		var out bytes.Buffer
 		clitest.Execute(t.Context(), w.Env(strings.NewReader(""), &out, &out), []string{"pg-upgrade", "--resume"})
-		if !strings.Contains(out.String(), "is back at its data") || strings.Contains(out.String(), "another archive of pg00") != other {
-			t.Errorf("with another archive: %t\n%s", other, &out)
+		if !strings.Contains(out.String(), "is back at its data") || strings.Contains(out.String(), "another archive of pg00") != row.said {
+			t.Errorf("%+v:\n%s", row, &out)
 		}
 	}
 }

@@ -157,7 +157,7 @@ func watchChange(ctx context.Context, s *session.Session, back bool) error {
 		s.Printf("Cluster %s is back at its data from before the %s.\n", s.Name, ch.Kind)
 		if ch.Served && ch.Kind == cutover.Upgrade {
 			s.Println(archiveAdvice(ch))
-			if len(ch.OtherArchives) > 0 {
+			if len(ch.OtherArchives) > 0 && ch.Archive != events.ArchiveManual { // that advice covers them
 				s.Printf("If you have prepared another archive of %s for the new version, do that again for this one.\n",
 					cutover.Names(ch.OtherArchives))
 			}
