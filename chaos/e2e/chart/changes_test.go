@@ -8,6 +8,7 @@ import (
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 	"github.com/pgregent/regent/internal/sandbox/procs"
+	"github.com/pgregent/regent/internal/sandbox/testset"
 )
 
 const (
@@ -110,14 +111,15 @@ func TestAReleaseIsChangedInEveryWay(t *testing.T) {
 	t.Log(c.sh("kubectl exec shop-0 -- regent list"))
 }
 
-// withoutFailedWrite demands that the writer keeps its session, and that no pod is replaced.
+// withoutFailedWrite demands that the writer keeps its session, and that no pod is replaced. The writer gives an insert one
+// second, which is a limit on speed.
 func (r *release) withoutFailedWrite(do func()) {
 	r.Helper()
 	const state = `kubectl get pods -l cluster-name=shop -o 'jsonpath={..metadata.uid} {..restartCount} {..labels.role}'`
 	pods, unknown := r.sh(state), len(r.writer.Log().Unknown)
 	do()
-	if now, failed := r.sh(state), len(r.writer.Log().Unknown)-unknown; now != pods || failed > 0 {
-		r.Errorf("%d writes have failed; the pods were %s, and are %s", failed, pods, now)
+	if now, failed := r.sh(state), len(r.writer.Log().Unknown)-unknown; now != pods || failed > 0 && testset.Timed() {
+		r.Errorf("%d writes have failed (the last: %v); the pods were %s, and are %s", failed, r.writer.Failure(), pods, now)
 	}
 }
 

@@ -59,6 +59,8 @@ type Writer struct {
 	news chan struct{}
 	// trouble is the last error; empty after an acknowledgement.
 	trouble string
+	// failure is the error of the last insert with an unknown outcome.
+	failure error
 }
 
 const (
@@ -175,7 +177,8 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 	}
 	if err != nil {
 		w.log.Unknown = append(w.log.Unknown, seq)
-		return fmt.Errorf("insert row %d at %s: %w", seq, node, err)
+		w.failure = fmt.Errorf("insert row %d at %s: %w", seq, node, err)
+		return w.failure
 	}
 	w.log.Acks = append(w.log.Acks, Ack{Seq: seq, Node: node, Sent: sent, Acked: answered})
 	w.spans.See(Sighting{Node: node, Role: Primary, Conn: w.conn, Sent: sent, Answered: answered, Wrote: true})
@@ -197,6 +200,13 @@ func (w *Writer) note(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.trouble = err.Error()
+}
+
+// Failure returns the error of the last insert whose outcome is unknown, or nil.
+func (w *Writer) Failure() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.failure
 }
 
 // Acked returns how many inserts were acknowledged so far.
