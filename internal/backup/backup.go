@@ -63,6 +63,8 @@ type job struct {
 	neverBefore bool
 	// looked is when the last look into the repository began.
 	looked time.Time
+	// shared is the end of another host's backup after which this member's stanza was seen to need none, so --schedule asks only once.
+	shared time.Time
 }
 
 func (j *job) run(ctx context.Context) error {
@@ -220,16 +222,19 @@ func (j *job) suffices(ctx context.Context, last health.BackupRun, c session.Clu
 		return false
 	}
 	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
-		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now())) && !j.wentElsewhere(ctx, last, c.Record.Change)
+		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now())) && !j.wentElsewhere(ctx, last, c)
 }
 
 // wentElsewhere reports whether this member's stanza has had no backup since an upgrade, although the cluster has: members may have
 // their own repositories. If that is unknown, only --first makes one, because the others ask again.
-func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, ch cutover.Change) bool {
-	if last.Member == j.config.Name || ch.Kind != cutover.Upgrade || !ch.Served {
+func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, c session.Cluster) bool {
+	if ch := c.Record.Change; last.Member == j.config.Name || ch.Kind != cutover.Upgrade || !ch.Served || last.Ended.Equal(j.shared) {
 		return false
 	}
-	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx)
+	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx, c.Initialize.SystemID)
+	if err == nil && !lacks {
+		j.shared = last.Ended
+	}
 	return lacks || err != nil && j.First
 }
 

@@ -28,6 +28,7 @@ func TestMain(m *testing.M) { pgtest.Main(m) }
 type member struct {
 	*clitest.World
 	data, runDir string
+	system       string
 	port         int
 	environ      []string // added to that of commands
 }
@@ -36,7 +37,8 @@ func newMember(t *testing.T, command string) *member {
 	t.Helper()
 	m := &member{World: clitest.New(t), data: pgtest.DataDir(t), runDir: t.TempDir(), port: pgtest.FreePort(t)}
 	_, rest, _ := strings.Cut(m.tool("pg_controldata"), "Database system identifier:")
-	m.Set("initialize " + strings.Fields(rest)[0])
+	m.system = strings.Fields(rest)[0]
+	m.Set("initialize " + m.system)
 	m.configure(command)
 	return m
 }
@@ -260,8 +262,8 @@ func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
 	write(m.data+"/postgresql.auto.conf", "archive_mode = on\narchive_library = ''\n"+
 		"archive_command = '"+m.Dir+"/pgbackrest --stanza=s archive-push %p'\n")
 	m.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade","phase":"finished","served":true}}`)
-	const info = `echo '[{"db":[{"id":1},{"id":2}],"backup":[{"database":{"id":%d}}]}]'`
-	has, lacks, runs := fmt.Sprintf(info, 2), fmt.Sprintf(info, 1), 0
+	const info = `echo '[{"db":[{"id":1},{"id":2,"system-id":%s}],"backup":[{"database":{"id":%d}}]}]'`
+	has, lacks, former, runs := fmt.Sprintf(info, m.system, 2), fmt.Sprintf(info, m.system, 1), fmt.Sprintf(info, "7", 2), 0
 	for _, c := range []struct {
 		tool, flag, by string
 		made           int
@@ -270,6 +272,8 @@ func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
 		{lacks, "--first", "pg01", 1},
 		{lacks, "--if-overdue", "pg01", 1},
 		{lacks, "--if-overdue", "", 1},
+		{former, "--first", "pg01", 1},
+		{former, "--if-overdue", "pg01", 0},
 		{"exit 1", "--first", "pg01", 1},
 		{"exit 1", "--if-overdue", "pg01", 0},
 		{`echo '[{"db":[]}]'`, "--if-overdue", "pg01", 0}, // the share is away

@@ -106,15 +106,20 @@ func (b backRestLine) rival(ctx context.Context, all []backup, c course) (rival,
 		return rival{}, err
 	}
 	begun, err := b.begun(ctx, all)
-	if wal.copiedAfter(all[0]) { // then the times excuse nothing
+	if !wal.copied(all[0]).IsZero() { // then the times excuse nothing
 		begun = nil
 	}
 	return wal.rival(c, segmentSize(all), begun), err
 }
 
-// copiedAfter reports whether the times are those of a later copy of the repository. A backup ends after its WAL is archived.
-func (w archivedWAL) copiedAfter(k backup) bool {
-	return len(k.Archive.Stop) == 24 && w[[24]byte([]byte(k.Archive.Stop))] > k.Timestamp.Stop+600
+// copied returns when the repository was copied, if that has given a backup's WAL a new time. A backup ends after its WAL is archived.
+func (w archivedWAL) copied(k backup) time.Time {
+	var stop [24]byte
+	copy(stop[:], k.Archive.Stop)
+	if w[stop] > k.Timestamp.Stop+600 {
+		return time.Unix(w[stop], 0)
+	}
+	return time.Time{}
 }
 
 // segmentSize finds the size by which the backups' ends are in their last segments. It prefers the default.

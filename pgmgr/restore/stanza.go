@@ -173,20 +173,21 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID, le
 	return events.ArchiveReady, nil
 }
 
-// StanzaLacksBackup reports whether archive_command fills a stanza that has had no backup since its last stanza-upgrade.
-func (m *Restorer) StanzaLacksBackup(ctx context.Context) (bool, error) {
+// StanzaLacksBackup reports whether archive_command fills a stanza that has had no backup since its stanza-upgrade to a system. It
+// fails until that has run.
+func (m *Restorer) StanzaLacksBackup(ctx context.Context, system events.SystemID) (bool, error) {
 	command, _, err := m.PrimaryArchiveCommand(ctx)
 	b, direct := asArchivePush(command)
 	if !direct {
 		return false, err
 	}
 	s, err := b.info(ctx)
-	current := s.current()
-	if slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database }) {
-		return false, nil
+	if err == nil {
+		_, err = s.needsUpgrade(system, system, m.upgradeByHand(ctx, b))
 	}
-	err = cmp.Or(err, s.incomplete())
-	return err == nil, err
+	current := s.current()
+	has := slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database })
+	return err == nil && !has, err
 }
 
 // mustBeUnused fails if a system's archive has got WAL after a time, or if that is unknown. The upgrade's check may be months old.
@@ -217,19 +218,12 @@ func (b backRestLine) mustBeUnused(ctx context.Context, s stanza, system events.
 		backups := slices.DeleteFunc(s.backups(), func(k backup) bool { return k.Database != db.Database })
 		switch at := time.Unix(last, 0); {
 		case !at.After(since):
-		case len(backups) > 0 && wal.copiedAfter(backups[0]):
-			return fmt.Errorf(unknown, s.Name, errors.New("the repository has been copied, and its files have the time of that"))
+		case len(backups) > 0 && wal.copied(backups[0]).After(since):
+			return fmt.Errorf(unknown, s.Name, fmt.Errorf("the repository has been copied since the upgrade, at about %s, which gave "+
+				"its files new times. The latest WAL is of %s", LogTime(wal.copied(backups[0])), LogTime(at)))
 		default:
 			return fmt.Errorf("the stanza %s has got WAL of the former data from another server, until %s", s.Name, LogTime(at))
 		}
-	}
-	return nil
-}
-
-// incomplete fails unless every repository has the stanza.
-func (s stanza) incomplete() error {
-	if len(s.current()) < max(1, len(s.Repo)) {
-		return fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
 	}
 	return nil
 }
@@ -256,10 +250,11 @@ func (m *Restorer) upgradeByHand(ctx context.Context, b backRestLine) string {
 
 // needsUpgrade fails unless every repository has the stanza, for one of the two systems.
 func (s stanza) needsUpgrade(before, now events.SystemID, byHand string) (due bool, err error) {
-	if err := s.incomplete(); err != nil {
-		return false, err
+	current := s.current()
+	if len(current) < max(1, len(s.Repo)) {
+		return false, fmt.Errorf("pgBackRest can't read the stanza %s: %.500s", s.Name, s.complaints())
 	}
-	for _, db := range s.current() {
+	for _, db := range current {
 		system := events.SystemID(db.System)
 		if system != now && system != before {
 			return false, fmt.Errorf("the stanza %s is for other data, with the system identifier %s: "+

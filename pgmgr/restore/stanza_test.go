@@ -88,6 +88,7 @@ func TestAStanzaIsUnusedOnlyIfItsListingShowsThat(t *testing.T) {
 	for _, c := range []struct{ info, listing, want string }{
 		{filled, fmt.Sprintf(files, 1000, 5000), "<nil>"},
 		{filled, fmt.Sprintf(files, 1000, 9000), "from another server"},
+		{filled, fmt.Sprintf(files, 3000, 9000), "from another server"}, // the copy is older than the upgrade
 		{filled, fmt.Sprintf(files, 9000, 9000), "the repository has been copied"},
 		{filled, `{}`, "its WAL has vanished"},
 		{filled, `{"cut`, "cannot tell"},

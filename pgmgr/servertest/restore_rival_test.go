@@ -143,6 +143,9 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 		!strings.Contains(err.Error(), "WAL of the former data from another server") {
 		t.Errorf("an upgraded copy has taken the stanza that the original still writes to: %v", err)
 	}
+	if lacks, err := p.StanzaLacksBackup(p.ctx(), original); lacks || err != nil {
+		t.Errorf("the original's backup is not found: %v", err)
+	}
 	problems := check(later, standby).Problems
 	wantFinding(t, problems, "is for other data")
 	later.shell(strings.Split(problems[0], "`")[1])
@@ -151,6 +154,9 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	}
 	control, err := later.Control(later.ctx())
 	p.must("read the control file", err)
+	if lacks, err := later.StanzaLacksBackup(later.ctx(), control.SystemID); !lacks {
+		t.Errorf("a backup of the former data counts after stanza-upgrade: %v", err)
+	}
 	_, err = p.UpgradeStanza(p.ctx(), control.SystemID, time.Now().Add(-time.Hour))
 	p.must("take back a stanza that nobody has written to", err)
 	wantFinding(t, check(later, standby).Problems, "is for other data")
