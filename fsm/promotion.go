@@ -23,6 +23,7 @@ func (e *effects) promote() {
 
 // resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
 func (s *State) resetWork() {
+	s.endReinitToLead()
 	s.Race.reset()
 	s.Rejoin.reset()
 	s.Revive.reset()

@@ -42,6 +42,14 @@ func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 	}
 }
 
+// endReinitToLead gives up a request that still waited, as for the release of a synchronous standby.
+func (s *State) endReinitToLead() {
+	if s.Rejoin.Reinit {
+		s.ReinitRefused = "this member has become the leader"
+		s.Rejoin.dropReinit()
+	}
+}
+
 // RefuseReinit returns why a request would be refused, or "".
 func (s *State) RefuseReinit(force bool) string {
 	relays := s.Phase == Relaying

@@ -49,3 +49,13 @@ func TestTheStatusShowsARetryWhateverItsReasonSays(t *testing.T) {
 		}
 	}
 }
+
+func TestTheStatusShowsAReinitializationThatHasNotBegun(t *testing.T) {
+	for _, due := range []bool{false, true} {
+		w := newWorld(t)
+		w.agent.state.Rejoin.Reinit = due
+		if st, err := w.build().statusOf(t.Context(), events.Member{Name: w.opt.Name}); err != nil || st.Regent.ReinitDue != due {
+			t.Errorf("%t: %+v, %v", due, st.Regent, err)
+		}
+	}
+}

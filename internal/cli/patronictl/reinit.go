@@ -88,7 +88,7 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 }
 
 // awaitReinit waits until all members run on their new copies. A member that neither runs nor copies has failed and is
-// retrying; its reason is printed.
+// retrying; its reason is printed. A synchronous standby runs on its old data until the leader has released it.
 func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller, open []session.Member) error {
 	shown, printed, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
 	var refused error
@@ -108,7 +108,7 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				continue
 			}
 			state, why := st.State, st.Regent.Reason
-			if !ok || state != "running" {
+			if !ok || state != "running" || st.Regent.ReinitDue {
 				rest = append(rest, m)
 				showProgress(s.App, m.Name, st.Regent.Progress, progress)
 				failed := state == "stopped" || state == "crashed" || st.Regent.Retrying

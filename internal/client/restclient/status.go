@@ -72,6 +72,7 @@ type RegentStatus struct {
 	Path          string            `json:"dcs_path"`
 	LeaseDigest   string            `json:"lease_digest"`
 	RestartDue    bool              `json:"restart_due"`
+	ReinitDue     bool              `json:"reinit_due"`
 	ReinitRefused string            `json:"reinit_refused"`
 	Retrying      bool              `json:"retrying"`
 	Calling       bool              `json:"calling"`
