@@ -23,7 +23,6 @@ func (e *effects) promote() {
 
 // resetWork forgets how far a race, a rejoin or a restart after a crash had come: this member leads now.
 func (s *State) resetWork() {
-	s.endReinitToLead()
 	s.Race.reset()
 	s.Rejoin.reset()
 	s.Revive.reset()

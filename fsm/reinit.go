@@ -6,7 +6,7 @@ import (
 	"github.com/pgregent/regent/events"
 )
 
-// An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. The request
+// An operator can have a member reinitialized: its server is stopped, and a new copy replaces its data. A replica's request
 // survives a restart of the agent (RejoinWork, S21), so an agent that is killed between the two steps continues. It ends
 // when other data appears in the directory, or when the copy is refused.
 
@@ -39,14 +39,6 @@ func (e *effects) endRefusedReinit(ev events.ActionFinished) {
 		e.ReinitRefused = ev.Why
 		e.Relay.dropReinit()
 		e.Rejoin.dropReinit()
-	}
-}
-
-// endReinitToLead gives up a request that still waited, as for the release of a synchronous standby.
-func (s *State) endReinitToLead() {
-	if s.Rejoin.Reinit {
-		s.ReinitRefused = "this member has become the leader"
-		s.Rejoin.dropReinit()
 	}
 }
 

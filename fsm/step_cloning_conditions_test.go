@@ -185,13 +185,3 @@ func TestOnlyARefusalThatLeavesTheDataWholeEndsAReinit(t *testing.T) {
 		}
 	}
 }
-
-func TestAMemberThatComesToLeadSaysThatItsReinitializationHasEnded(t *testing.T) {
-	for _, asked := range []bool{false, true} {
-		s := State{Rejoin: RejoinWork{Reinit: asked}}
-		s.resetWork()
-		if s.Rejoin.Reinit || (s.ReinitRefused != "") != asked {
-			t.Errorf("asked: %t, still due: %t, given up because %q", asked, s.Rejoin.Reinit, s.ReinitRefused)
-		}
-	}
-}

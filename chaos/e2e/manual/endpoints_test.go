@@ -222,7 +222,7 @@ var memberFields = []field{
 	{"regent.lease_digest", "string", "identifies the lease that the agent renews; a leader hands over its lock only to that lease"},
 	{"regent.progress.*", "object", "a long operation's `what`, `done_bytes` and `bytes_per_second`; if the size is known, also " +
 		"`total_bytes`, `percent`, `seconds_left`; `syncing` when all is copied and is being written to disk"},
-	{"regent.reinit_due", "boolean", "this standby has accepted a reinitialization, and has no new copy yet; PostgreSQL may still be running"},
+	{"regent.reinit_due", "boolean", "a reinitialization is accepted, also if `state` is still `running`; it gives a new `data_id`"},
 	{"regent.reinit_refused", "string", "why the last reinitialization was given up after it was accepted; the data is unchanged"},
 	{"regent.restart_due", "boolean", "this standby is about to be restarted for its copies of logical slots"},
 	{"regent.retrying", "boolean", "a start, rewind or copy of the data has failed, and the agent tries again"},

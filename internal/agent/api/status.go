@@ -186,7 +186,7 @@ func (c *condition) describeSelf(around Surroundings) object {
 	}
 	describeTrust(&o, st)
 	o.flag("restart_due", st.RestartDue())
-	o.flag("reinit_due", st.Rejoin.Reinit)
+	o.flag("reinit_due", st.Rejoin.Reinit || st.Relay.Reinit)
 	o.textIfAny("reinit_refused", st.ReinitRefused)
 	o.flag("retrying", retrying(st))
 	o.flag("calling", st.Calling())

@@ -118,6 +118,10 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				}
 				continue
 			}
+			if m.DataID != "" && st.Regent.DataID == m.DataID { // as when it has been promoted meanwhile
+				refused = errors.Join(refused, fmt.Errorf("%s still runs on its old data: %s", m.Name, session.Printable(why)))
+				continue
+			}
 			if due := st.Regent.RestartDue; due || st.Regent.Phase == "restarting" {
 				rest = append(rest, m)
 				if text := "waiting for the restart that brings its copies of logical slots"; due && printed[string(m.Name)] != text {
