@@ -166,7 +166,7 @@ func retry(ctx, life context.Context, c kv.Command, news *routines.Signal,
 	defer context.AfterFunc(life, cancel)()
 	known := never
 	last := ctx.Err()
-	for backoff := retryFirst; ctx.Err() == nil; backoff = min(2*backoff, retryMax) {
+	for backoff := retryFirst; ctx.Err() == nil; {
 		changed := news.Next()
 		result, fate, err := try(ctx, c)
 		if err == nil {
@@ -181,8 +181,10 @@ func retry(ctx, life context.Context, c kv.Command, news *routines.Signal,
 		}
 		select {
 		case <-ctx.Done():
-		case <-changed:
+		case <-changed: // a follower hears of a new leader a moment before that takes proposals
+			backoff = retryFirst
 		case <-time.After(backoff):
+			backoff = min(2*backoff, retryMax)
 		}
 	}
 	if last == nil {
