@@ -94,6 +94,9 @@ func (m *Manager) Fill(ctx context.Context, cfg Config, c Copying) error {
 	if err != nil {
 		return err
 	}
+	if err := dropIdentity(cfg); err != nil { // a method may restore a snapshot of this member's stopped data
+		return Unavailable("clone", err)
+	}
 	if note := WALLinkPath(cfg); disk.Exists(note) {
 		if err := os.Remove(note); err != nil {
 			m.Log.Warn("cannot remove the note of where pg_wal pointed", "err", err)

@@ -7,10 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
 	"github.com/pgregent/regent/events"
+	"github.com/pgregent/regent/internal/base/atomicfile"
 	"github.com/pgregent/regent/pgmgr/internal/disk"
 )
 
@@ -139,7 +141,15 @@ func dropIdentityOfBackup(c Config) error {
 	if !disk.Exists(c.DataPath(BackupLabel)) {
 		return nil
 	}
-	if err := errors.Join(disk.Remove(spareIdentityPath(c)), disk.Remove(IdentityPath(c))); err != nil {
+	return dropIdentity(c)
+}
+
+func dropIdentity(c Config) error {
+	spare, own := spareIdentityPath(c), IdentityPath(c)
+	if !disk.Exists(spare) && !disk.Exists(own) {
+		return nil
+	}
+	if err := errors.Join(disk.Remove(spare), disk.Remove(own), atomicfile.SyncDir(filepath.Dir(own))); err != nil {
 		return fmt.Errorf("remove the identity of the data that was backed up: %w", err)
 	}
 	return nil

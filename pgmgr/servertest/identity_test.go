@@ -68,7 +68,16 @@ func TestDataKeepsItsIdentityUntilItIsReplaced(t *testing.T) {
 		t.Errorf("the restored data has the identity %q; the former had %q", got, id)
 	}
 
+	id = b.observe().Data.ID
 	b.stop()
+	snapshot := filepath.Dir(b.Config().DataDir) + "/snapshot"
+	b.must("take a snapshot of the stopped data", exec.Command("cp", "-a", b.Config().DataDir, snapshot).Run())
+	b.with(func(c *pgmgr.Config) {
+		c.Copies = []pgmgr.Method{{Name: "m", Command: shellScript(t, "cp -a "+snapshot+"/. "+c.DataDir)}}
+	}).emptied()
+	b.must("restore it by a replica method", b.Clone(b.ctx(), a.upstream(), pgmgr.CloneOptions{}))
+	b.wantClass("ask for the snapshot's identity", b.MustHaveIdentity(id), pgmgr.ErrRefused)
+
 	file, err = os.ReadFile(pgmgr.IdentityPath(a.Config()))
 	a.must("read the file", err)
 	b.must("copy the primary's file, as pg_rewind does", os.WriteFile(pgmgr.IdentityPath(b.Config()), file, 0o600))
