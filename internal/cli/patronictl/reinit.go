@@ -1,6 +1,7 @@
 package patronictl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,6 +48,11 @@ func reinit(ctx context.Context, s *session.Session, sel selection, fromLeader, 
 	}
 	var started []session.Member
 	for _, m := range ms {
+		if wait { // the member key was read before the prompt
+			if st, _, ok := s.StatusOf(ctx, caller, m, session.ReplyTimeout); ok {
+				m.DataID = cmp.Or(st.Regent.DataID, m.DataID)
+			}
+		}
 		ok, err := reinitOne(ctx, s, caller, m, sel.force, fromLeader)
 		if err != nil {
 			return err
@@ -90,7 +96,8 @@ func reinitOne(ctx context.Context, s *session.Session, caller session.Caller, m
 // awaitReinit waits until all members run on their new copies. A member that neither runs nor copies has failed and is
 // retrying; its reason is printed. A synchronous standby runs on its old data until the leader has released it.
 func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller, open []session.Member) error {
-	shown, printed, progress := "", map[string]string{}, map[events.NodeName]time.Time{}
+	shown, printed := "", map[string]string{}
+	progress, explained := map[events.NodeName]time.Time{}, map[events.NodeName]time.Time{}
 	var refused error
 	for len(open) > 0 {
 		if names := session.JoinNames(open); names != shown {
@@ -115,6 +122,8 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 				if failed && printed[string(m.Name)] != why {
 					printed[string(m.Name)] = why
 					s.Printf("%s is %s, and tries again: %s\n", m.Name, state, why)
+				} else if !failed && st.Regent.ReinitDue && st.Regent.Progress == nil && why != "" {
+					sayNowAndThen(s.App, m.Name, session.Printable(why), explained)
 				}
 				continue
 			}
@@ -137,12 +146,17 @@ func awaitReinit(ctx context.Context, s *session.Session, caller session.Caller,
 	return refused
 }
 
-// showProgress prints the progress from a member's status on stderr, because scripts read stdout. printedAt records when
-// that was last done.
 func showProgress(a *session.App, name events.NodeName, p *pgmgr.Progress, printedAt map[events.NodeName]time.Time) {
-	if p == nil || p.Done == 0 || a.Env.Now().Sub(printedAt[name]) < session.ProgressEvery {
+	if p != nil && p.Done > 0 {
+		sayNowAndThen(a, name, p.String(), printedAt)
+	}
+}
+
+// sayNowAndThen prints on stderr, because scripts read stdout. printedAt records when that was last done.
+func sayNowAndThen(a *session.App, name events.NodeName, text string, printedAt map[events.NodeName]time.Time) {
+	if a.Env.Now().Sub(printedAt[name]) < session.ProgressEvery {
 		return
 	}
 	printedAt[name] = a.Env.Now()
-	_, _ = fmt.Fprintf(a.Env.Err, "%s: %s\n", name, p) // there is nowhere else to say it
+	_, _ = fmt.Fprintf(a.Env.Err, "%s: %s\n", name, text) // there is nowhere else to say it
 }
