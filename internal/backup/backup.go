@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/robfig/cron/v3"
 
+	"github.com/pgregent/regent/events"
 	"github.com/pgregent/regent/fsm/cutover"
 	"github.com/pgregent/regent/internal/base/routines"
 	"github.com/pgregent/regent/internal/client/session"
@@ -63,8 +65,8 @@ type job struct {
 	neverBefore bool
 	// looked is when the last look into the repository began.
 	looked time.Time
-	// shared is the end of another host's backup after which this member's stanza was seen to need none, so --schedule asks only once.
-	shared time.Time
+	// found is when this member's stanza was last seen to have another host's backup, so that --schedule does not keep asking.
+	found time.Time
 }
 
 func (j *job) run(ctx context.Context) error {
@@ -215,27 +217,36 @@ func (j *job) lastGood(c session.Cluster) health.BackupRun {
 	return last
 }
 
-// suffices reports whether the flags call for no backup after that one.
-func (j *job) suffices(ctx context.Context, last health.BackupRun, c session.Cluster) bool {
+// suffices reports whether the flags call for no backup after that one. It fails if that is unknown.
+func (j *job) suffices(ctx context.Context, last health.BackupRun, c session.Cluster) (bool, error) {
 	// After a rollback pgBackRest begins another archive, and makes no member from an earlier backup.
 	if ch := c.Record.Change; ch.Kind == cutover.Upgrade && ch.Back && ch.Served && !ch.Hold && last.Ended.Before(ch.Up) {
-		return false
+		return false, nil
 	}
-	return last.Of(c.ClusterView) && (j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
-		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now())) && !j.wentElsewhere(ctx, last, c)
+	recent := j.First || j.Overdue && time.Since(last.Ended) <= j.config.Regent.Backup.MaxAge ||
+		j.Schedule != nil && j.Schedule.Next(last.Ended).After(time.Now())
+	if !recent || !last.Of(c.ClusterView) {
+		return false, nil
+	}
+	return j.hasHere(ctx, last, cmp.Or(c.Initialize.SystemID, last.System))
 }
 
-// wentElsewhere reports whether this member's stanza has had no backup since an upgrade, although the cluster has: members may have
-// their own repositories. If that is unknown, only --first makes one, because the others ask again.
-func (j *job) wentElsewhere(ctx context.Context, last health.BackupRun, c session.Cluster) bool {
-	if ch := c.Record.Change; last.Member == j.config.Name || ch.Kind != cutover.Upgrade || !ch.Served || last.Ended.Equal(j.shared) {
-		return false
+// hasHere reports whether the stanza that gets this member's WAL has that backup or a later one. Members may have their own
+// repositories, and WAL restores nothing without a backup in the same one.
+func (j *job) hasHere(ctx context.Context, last health.BackupRun, system events.SystemID) (bool, error) {
+	if last.Member == j.config.Name || time.Since(j.found) < lookEvery {
+		return true, nil
 	}
-	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx, c.Initialize.SystemID)
-	if err == nil && !lacks {
-		j.shared = last.Ended
+	ctx, cancel := context.WithTimeout(ctx, lookWithin)
+	defer cancel()
+	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx, system, last.LSN)
+	if err != nil {
+		return false, fmt.Errorf("it is unknown whether this member's repository has the last backup: %s", shorten(j.scrubbed(err.Error())))
 	}
-	return lacks || err != nil && j.First
+	if !lacks {
+		j.found = time.Now()
+	}
+	return !lacks, nil
 }
 
 // needless reports whether the backup is left out, and says why. Without the store it goes by this host's copy of the
@@ -246,7 +257,10 @@ func (j *job) needless(ctx context.Context, c session.Cluster, unread error) (bo
 	}
 	last := j.lastGood(c)
 	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
-	if j.suffices(ctx, last, c) {
+	switch enough, err := j.suffices(ctx, last, c); {
+	case err != nil:
+		return true, session.Fail("No backup was made: %v", err)
+	case enough:
 		j.app.Printf("No backup is needed. The last one ended %s ago.\n", max(time.Since(last.Ended), 0).Round(time.Second))
 		return true, nil
 	}

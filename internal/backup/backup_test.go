@@ -16,7 +16,6 @@ import (
 	"github.com/pgregent/regent/dcs"
 	"github.com/pgregent/regent/dcs/mem"
 	"github.com/pgregent/regent/internal/cli/clitest"
-	agents "github.com/pgregent/regent/internal/cutover"
 	"github.com/pgregent/regent/internal/health"
 	"github.com/pgregent/regent/internal/health/backups"
 	"github.com/pgregent/regent/pgmgr/pgtest"
@@ -252,7 +251,7 @@ func TestTheFirstBackupWaitsForTheClusterAndIsMadeOnce(t *testing.T) {
 	m.begin("--first").ends(0, "No backup is needed", 1) // the host remembers it
 }
 
-func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
+func TestANewPrimarysOwnRepositoryGetsABackup(t *testing.T) {
 	m := newMember(t, "true").start()
 	write := func(path, text string) {
 		if err := os.WriteFile(path, []byte(text), 0o700); err != nil {
@@ -261,27 +260,32 @@ func TestAfterAnUpgradeAMembersOwnRepositoryGetsABackup(t *testing.T) {
 	}
 	write(m.data+"/postgresql.auto.conf", "archive_mode = on\narchive_library = ''\n"+
 		"archive_command = '"+m.Dir+"/pgbackrest --stanza=s archive-push %p'\n")
-	m.Set(agents.Key + ` {"serial":1,"change":{"kind":"pg-upgrade","phase":"finished","served":true}}`)
-	const info = `echo '[{"db":[{"id":1},{"id":2,"system-id":%s}],"backup":[{"database":{"id":%d}}]}]'`
-	has, lacks, former, runs := fmt.Sprintf(info, m.system, 2), fmt.Sprintf(info, m.system, 1), fmt.Sprintf(info, "7", 2), 0
+	const info = `echo '[{"db":[{"id":1},{"id":2,"system-id":%s}],"backup":[{"database":{"id":%d},"lsn":{"stop":"0/%d"}}]}]'`
+	has, stale := fmt.Sprintf(info, m.system, 2, 9), fmt.Sprintf(info, m.system, 2, 4)
+	upgraded, former, runs := fmt.Sprintf(info, m.system, 1, 9), fmt.Sprintf(info, "7", 2, 9), 0
 	for _, c := range []struct {
 		tool, flag, by string
 		made           int
+		unknown        bool
 	}{
-		{has, "--first", "pg01", 0},
-		{lacks, "--first", "pg01", 1},
-		{lacks, "--if-overdue", "pg01", 1},
-		{lacks, "--if-overdue", "", 1},
-		{former, "--first", "pg01", 1},
-		{former, "--if-overdue", "pg01", 0},
-		{"exit 1", "--first", "pg01", 1},
-		{"exit 1", "--if-overdue", "pg01", 0},
-		{`echo '[{"db":[]}]'`, "--if-overdue", "pg01", 0}, // the share is away
+		{has, "--first", "pg01", 0, false},
+		{has, "--if-overdue", "pg01", 0, false},
+		{stale, "--if-overdue", "pg01", 1, false},
+		{upgraded, "--first", "pg01", 1, false},
+		{upgraded, "--if-overdue", "", 1, false},
+		{former, "--first", "pg01", 0, true},
+		{former, "--if-overdue", "pg01", 0, true},
+		{"exit 1", "--if-overdue", "pg01", 0, true},
+		{`echo '[{"db":[]}]'`, "--if-overdue", "pg01", 0, true}, // the share is away
 	} {
 		write(m.Dir+"/pgbackrest", "#!/bin/sh\n"+c.tool)
 		m.runDir = t.TempDir() // without the record of its last backup
 		m.configure("true")
-		m.storeGood(time.Minute, `,"member":"`+c.by+`"`)
+		m.storeGood(time.Minute, `,"lsn":5,"member":"`+c.by+`"`)
+		if c.unknown {
+			m.begin(c.flag).ends(1, "it is unknown whether", runs)
+			continue
+		}
 		runs += c.made
 		m.begin(c.flag).ends(0, "", runs)
 		m.begin(c.flag).ends(0, "No backup is needed", runs)

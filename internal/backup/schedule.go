@@ -66,9 +66,14 @@ func (j *job) keepSchedule(ctx context.Context) {
 func (j *job) scheduled(ctx context.Context) (status string, primary, due bool, err error) {
 	c, standby, err := j.clusterRuns(ctx)
 	if err != nil || standby {
+		j.found = time.Time{} // another member may make the next one
 		return "This member is a standby. Backups are made on the primary.", false, false, err
 	}
-	if last := j.lastGood(c); j.suffices(ctx, last, c) {
+	last := j.lastGood(c)
+	switch enough, err := j.suffices(ctx, last, c); {
+	case err != nil: // backUp asks again, and reports it
+		return "A backup may be due.", true, true, nil
+	case enough:
 		return "The next backup is due at " + j.Schedule.Next(last.Ended).UTC().Format("2006-01-02 15:04 UTC."), true, false, nil
 	}
 	return "A backup is due.", true, true, nil

@@ -23,8 +23,9 @@ const backupHelp = "Run regent.backup.command of this host's member, if its Post
 	"present data has none, or a scheduled time has passed since the last good one. A failure is tried again, with\n" +
 	"pauses that grow to an hour.\n\n" +
 	"The variable REGENT_BACKUP_REPOSITORY may name where the backups go. After it has changed, earlier backups\n" +
-	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP. After a major upgrade, these three\n" +
-	"flags don't count another host's backup either, if the primary's own pgBackRest stanza has none of the new data.\n\n" +
+	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP. These three flags count another host's\n" +
+	"backup only if the pgBackRest stanza of the primary's archive_command has it; after --record, any of the present\n" +
+	"data will do. If the stanza can't be read, they make no backup, and fail.\n\n" +
 	"--list works on any member. With pgBackRest it shows the backups, and the times to which the cluster can be\n" +
 	"restored. It records those times, on this host and in the DCS, for the web page and the metrics. The exit code\n" +
 	"is 1 if the repository can't be read.\n\n" +

@@ -173,21 +173,26 @@ func (m *Restorer) UpgradeStanza(ctx context.Context, before events.SystemID, le
 	return events.ArchiveReady, nil
 }
 
-// StanzaLacksBackup reports whether archive_command fills a stanza that has had no backup since its stanza-upgrade to a system. It
-// fails until that has run.
-func (m *Restorer) StanzaLacksBackup(ctx context.Context, system events.SystemID) (bool, error) {
-	command, _, err := m.PrimaryArchiveCommand(ctx)
+// StanzaLacksBackup reports whether archive_command fills a stanza that has no backup of a system which reaches a position. Backups
+// from before the last stanza-upgrade don't count. It fails if the stanza is not for that system, or if an unread repository may have one.
+func (m *Restorer) StanzaLacksBackup(ctx context.Context, system events.SystemID, at events.LSN) (bool, error) {
+	command, on, err := m.PrimaryArchiveCommand(ctx)
 	b, direct := asArchivePush(command)
-	if !direct {
+	if !on || !direct {
 		return false, err
 	}
 	s, err := b.info(ctx)
-	if err == nil {
-		_, err = s.needsUpgrade(system, system, m.upgradeByHand(ctx, b))
+	if err != nil {
+		return false, err
 	}
-	current := s.current()
-	has := slices.ContainsFunc(s.Backup, func(k backrest.Backup) bool { return k.Database == current[k.Database.Repo].Database })
-	return err == nil && !has, err
+	for _, k := range s.backups() {
+		stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
+		if k.system == system && k.Database == s.current()[k.Database.Repo].Database && (unknown != nil || stop >= at) {
+			return false, nil
+		}
+	}
+	_, err = s.needsUpgrade(system, system, m.upgradeByHand(ctx, b))
+	return err == nil, err
 }
 
 // mustBeUnused fails if a system's archive has got WAL after a time, or if that is unknown. The upgrade's check may be months old.

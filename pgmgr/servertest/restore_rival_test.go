@@ -143,8 +143,11 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 		!strings.Contains(err.Error(), "WAL of the former data from another server") {
 		t.Errorf("an upgraded copy has taken the stanza that the original still writes to: %v", err)
 	}
-	if lacks, err := p.StanzaLacksBackup(p.ctx(), original); lacks || err != nil {
+	if lacks, err := p.StanzaLacksBackup(p.ctx(), original, 1); lacks || err != nil {
 		t.Errorf("the original's backup is not found: %v", err)
+	}
+	if lacks, err := p.StanzaLacksBackup(p.ctx(), original, 1<<40); !lacks {
+		t.Errorf("the original's backup is taken for a later one: %v", err)
 	}
 	problems := check(later, standby).Problems
 	wantFinding(t, problems, "is for other data")
@@ -154,7 +157,7 @@ func TestACopyDoesNotUpgradeTheOriginalsStanza(t *testing.T) {
 	}
 	control, err := later.Control(later.ctx())
 	p.must("read the control file", err)
-	if lacks, err := later.StanzaLacksBackup(later.ctx(), control.SystemID); !lacks {
+	if lacks, err := later.StanzaLacksBackup(later.ctx(), control.SystemID, 0); !lacks {
 		t.Errorf("a backup of the former data counts after stanza-upgrade: %v", err)
 	}
 	_, err = p.UpgradeStanza(p.ctx(), control.SystemID, time.Now().Add(-time.Hour))
