@@ -253,6 +253,11 @@ func (l *lab) close(keep bool) error {
 	}
 	if keep {
 		l.KeepFolder()
+		for _, n := range l.Cluster.Nodes() {
+			if l.key.disks != 0 { // they vanish with the cluster. A part of a journal is better than none.
+				_ = os.CopyFS(filepath.Join(filepath.Dir(n.LogFile()), "journal"), os.DirFS(n.JournalDir()))
+			}
+		}
 	}
 	return errors.Join(l.loaded, l.app.Close(), l.Close())
 }
