@@ -2,9 +2,12 @@ package chart
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pgregent/regent/chaos/internal/kubelet"
 	"github.com/pgregent/regent/internal/sandbox/procs"
@@ -116,10 +119,11 @@ func TestAReleaseIsChangedInEveryWay(t *testing.T) {
 func (r *release) withoutFailedWrite(do func()) {
 	r.Helper()
 	const state = `kubectl get pods -l cluster-name=shop -o 'jsonpath={..metadata.uid} {..restartCount} {..labels.role}'`
-	pods, unknown := r.sh(state), len(r.writer.Log().Unknown)
+	pods, before := r.sh(state), len(r.writer.Failures())
 	do()
-	if now, failed := r.sh(state), len(r.writer.Log().Unknown)-unknown; now != pods || failed > 0 && testset.Timed() {
-		r.Errorf("%d writes have failed (the last: %v); the pods were %s, and are %s", failed, r.writer.Failure(), pods, now)
+	failed := slices.DeleteFunc(r.writer.Failures()[before:], func(err error) bool { return pgconn.Timeout(err) && !testset.Timed() })
+	if now := r.sh(state); now != pods || len(failed) > 0 {
+		r.Errorf("the writes that have failed: %v; the pods were %s, and are %s", failed, pods, now)
 	}
 }
 
@@ -136,75 +140,4 @@ func (r *release) breakAndRollBack(*kubelet.Pod, []*kubelet.Pod) {
 	})
 	r.Log(r.sh(primary + "regent list"))
 	r.sh(r.section("Roll back"))
-}
-
-// Argo CD applies a new rendering for each commit, and Vault changes a Secret whenever it likes.
-func TestPasswordsSurviveRenderingsAndFollowTheirSecret(t *testing.T) {
-	c := start(t)
-	const apply = template + "--set application.database=shop%s | kubectl apply -f -; kubectl rollout status statefulset shop"
-	c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=150"))
-	r := c.connectAsDBA()
-	c.startApplication()
-	r.allShow("max_connections", "150")
-	r.logsIn()
-	first := c.sh(passwords)
-	r.step("the chart is rendered again", func(*kubelet.Pod, []*kubelet.Pod) {
-		c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=160"))
-	})
-	r.allShow("max_connections", "160")
-	if now := c.sh(passwords); now != first {
-		t.Errorf("the passwords were %s, and are %s", first, now)
-	}
-	c.asApplication("SELECT 1")
-
-	const replicas = "-l role=replica"
-	for _, which := range []string{replicas, "-l cluster-name=shop"} {
-		r.step("the Secret changes as pods are deleted", func(primary *kubelet.Pod, deleted []*kubelet.Pod) {
-			if which != replicas {
-				deleted = append(deleted, primary)
-			}
-			// kubectl 1.34 waits forever if the StatefulSet has replaced one of several pods before it looks.
-			c.sh(c.section("Change the members' passwords") + "kubectl delete pods --wait=false " + which)
-			c.endInTime(deleted...)
-		})
-		r.logsIn()
-	}
-}
-
-func TestHelmNamesEachValueWithoutEffect(t *testing.T) {
-	c := offline(t)
-	notes := func(values string) string {
-		return c.sh("helm install shop " + chart + " --dry-run=client --set image=$IMAGE,resources.requests.memory=1Gi," + values +
-			" | sed -n '/^NOTES/,$s/^WARNING: //p'")
-	}
-	for _, row := range [][2]string{
-		{"config.postgresql.parameters.shared_buffers=1GB,config.tags.nosync=true,config.postgresql.mine.command=a", ""},
-		{"dynamicConfig.postgresql.parameters.max_connections=200,dynamicConfig.postgresql.use_slots=true", ""},
-		{"config.postgresql.parameters.max_connections=200", "Set dynamicConfig.postgresql.parameters.max_connections."},
-		{"config.postgresql.parameters.port=1", "the agent sets it"},
-		{"config.postgresql.use_slots=false", "Set dynamicConfig.postgresql.use_slots."},
-		{"config.synchronous_mode=false", "Set dynamicConfig.synchronous_mode."},
-		{"config.regent.stop_wait=1", "Set dynamicConfig.regent.stop_wait."},
-		{"config.postgresql.work_mem=1MB", "none of Regent's settings"},
-		{"dynamicConfig.postgresql.pg_hba={a}", "Set config.postgresql.pg_hba."},
-		{"dynamicConfig.postgresql.parameters.ssl=off", "config or the chart overrides it"},
-		{"enabled=false", "condition of a dependency"},
-		{"resources.requests=null", "evicts these pods first"},
-	} {
-		value, want := row[0], row[1]
-		if got := notes(value); !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "\n") {
-			t.Errorf("%s: got %q, want %q", value, got, want)
-		}
-	}
-}
-
-func TestTheChartIsADependency(t *testing.T) {
-	c := offline(t)
-	c.sh(`mkdir -p app/charts; cp -r ` + chart + ` app/charts
-		echo '{apiVersion: v2, name: app, version: 1.0.0,
-  dependencies: [{name: regent, version: ">0.0.0", condition: regent.enabled}]}' >app/Chart.yaml`)
-	const render = "helm template shop app --set global.a=b,regent.image=$IMAGE,regent.application.database=shop,regent.enabled="
-	if on, off := c.sh(render+"true"), c.sh(render+"false"); !strings.Contains(on, "kind: StatefulSet") || off != "" {
-		t.Errorf("enabled, it gives\n%s\nand disabled\n%s", on, off)
-	}
 }

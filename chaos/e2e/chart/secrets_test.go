@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pgregent/regent/chaos/internal/kubelet"
 	"github.com/pgregent/regent/internal/sandbox/kube"
 	"github.com/pgregent/regent/internal/sandbox/testcluster"
 )
@@ -140,4 +141,37 @@ func TestAPasswordMayEndInALineBreak(t *testing.T) {
 	c.says("kubectl exec shop-1 -- cat /etc/regent-secrets/application/password", "^new one")
 	c.sh("kubectl exec shop-1 -- bash /etc/regent/create-application")
 	c.says(`kubectl exec app -- sh -c 'psql "$(grep new%20one /etc/regent-clients/shop/uri)" -Atc "SELECT 1"'`, "^1$")
+}
+
+// Argo CD applies a new rendering for each commit, and Vault changes a Secret whenever it likes.
+func TestPasswordsSurviveRenderingsAndFollowTheirSecret(t *testing.T) {
+	c := start(t)
+	const apply = template + "--set application.database=shop%s | kubectl apply -f -; kubectl rollout status statefulset shop"
+	c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=150"))
+	r := c.connectAsDBA()
+	c.startApplication()
+	r.allShow("max_connections", "150")
+	r.logsIn()
+	first := c.sh(passwords)
+	r.step("the chart is rendered again", func(*kubelet.Pod, []*kubelet.Pod) {
+		c.sh(fmt.Sprintf(apply, ",dynamicConfig.postgresql.parameters.max_connections=160"))
+	})
+	r.allShow("max_connections", "160")
+	if now := c.sh(passwords); now != first {
+		t.Errorf("the passwords were %s, and are %s", first, now)
+	}
+	c.asApplication("SELECT 1")
+
+	const replicas = "-l role=replica"
+	for _, which := range []string{replicas, "-l cluster-name=shop"} {
+		r.step("the Secret changes as pods are deleted", func(primary *kubelet.Pod, deleted []*kubelet.Pod) {
+			if which != replicas {
+				deleted = append(deleted, primary)
+			}
+			// kubectl 1.34 waits forever if the StatefulSet has replaced one of several pods before it looks.
+			c.sh(c.section("Change the members' passwords") + "kubectl delete pods --wait=false " + which)
+			c.endInTime(deleted...)
+		})
+		r.logsIn()
+	}
 }

@@ -134,3 +134,41 @@ func TestHelmWarnsOfRulesThatMakeTheAgentsNeedTheirPassword(t *testing.T) {
 		}
 	}
 }
+
+func TestHelmNamesEachValueWithoutEffect(t *testing.T) {
+	c := offline(t)
+	notes := func(values string) string {
+		return c.sh("helm install shop " + chart + " --dry-run=client --set image=$IMAGE,resources.requests.memory=1Gi," + values +
+			" | sed -n '/^NOTES/,$s/^WARNING: //p'")
+	}
+	for _, row := range [][2]string{
+		{"config.postgresql.parameters.shared_buffers=1GB,config.tags.nosync=true,config.postgresql.mine.command=a", ""},
+		{"dynamicConfig.postgresql.parameters.max_connections=200,dynamicConfig.postgresql.use_slots=true", ""},
+		{"config.postgresql.parameters.max_connections=200", "Set dynamicConfig.postgresql.parameters.max_connections."},
+		{"config.postgresql.parameters.port=1", "the agent sets it"},
+		{"config.postgresql.use_slots=false", "Set dynamicConfig.postgresql.use_slots."},
+		{"config.synchronous_mode=false", "Set dynamicConfig.synchronous_mode."},
+		{"config.regent.stop_wait=1", "Set dynamicConfig.regent.stop_wait."},
+		{"config.postgresql.work_mem=1MB", "none of Regent's settings"},
+		{"dynamicConfig.postgresql.pg_hba={a}", "Set config.postgresql.pg_hba."},
+		{"dynamicConfig.postgresql.parameters.ssl=off", "config or the chart overrides it"},
+		{"enabled=false", "condition of a dependency"},
+		{"resources.requests=null", "evicts these pods first"},
+	} {
+		value, want := row[0], row[1]
+		if got := notes(value); !strings.Contains(got, want) || (got == "") != (want == "") || strings.Contains(got, "\n") {
+			t.Errorf("%s: got %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestTheChartIsADependency(t *testing.T) {
+	c := offline(t)
+	c.sh(`mkdir -p app/charts; cp -r ` + chart + ` app/charts
+		echo '{apiVersion: v2, name: app, version: 1.0.0,
+  dependencies: [{name: regent, version: ">0.0.0", condition: regent.enabled}]}' >app/Chart.yaml`)
+	const render = "helm template shop app --set global.a=b,regent.image=$IMAGE,regent.application.database=shop,regent.enabled="
+	if on, off := c.sh(render+"true"), c.sh(render+"false"); !strings.Contains(on, "kind: StatefulSet") || off != "" {
+		t.Errorf("enabled, it gives\n%s\nand disabled\n%s", on, off)
+	}
+}

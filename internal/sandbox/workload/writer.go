@@ -59,8 +59,8 @@ type Writer struct {
 	news chan struct{}
 	// trouble is the last error; empty after an acknowledgement.
 	trouble string
-	// failure is the error of the last insert with an unknown outcome.
-	failure error
+	// failures are the errors of the inserts with an unknown outcome.
+	failures []error
 }
 
 const (
@@ -177,8 +177,9 @@ func (w *Writer) insert(ctx context.Context, conn *pgx.Conn, node string) error 
 	}
 	if err != nil {
 		w.log.Unknown = append(w.log.Unknown, seq)
-		w.failure = fmt.Errorf("insert row %d at %s: %w", seq, node, err)
-		return w.failure
+		err = fmt.Errorf("insert row %d at %s: %w", seq, node, err)
+		w.failures = append(w.failures, err)
+		return err
 	}
 	w.log.Acks = append(w.log.Acks, Ack{Seq: seq, Node: node, Sent: sent, Acked: answered})
 	w.spans.See(Sighting{Node: node, Role: Primary, Conn: w.conn, Sent: sent, Answered: answered, Wrote: true})
@@ -202,11 +203,11 @@ func (w *Writer) note(err error) {
 	w.trouble = err.Error()
 }
 
-// Failure returns the error of the last insert whose outcome is unknown, or nil.
-func (w *Writer) Failure() error {
+// Failures returns the errors of the inserts whose outcome is unknown.
+func (w *Writer) Failures() []error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.failure
+	return slices.Clone(w.failures)
 }
 
 // Acked returns how many inserts were acknowledged so far.
