@@ -60,7 +60,7 @@ func TestAMembersSlotIsGivenUpBeforeTheDiskIsFull(t *testing.T) {
 	}
 }
 
-func TestWithoutAnArchiveASlotIsKeptUntilTheDiskIsAboutToFill(t *testing.T) {
+func TestWithoutAnArchiveTheLeaderKeepsASlotUntilTheDiskIsAboutToFill(t *testing.T) {
 	written := func(bytes events.LSN) change {
 		return func(s *Situation) { s.Position = s.Postgres.Data.RedoLSN + bytes }
 	}
@@ -74,7 +74,10 @@ func TestWithoutAnArchiveASlotIsKeptUntilTheDiskIsAboutToFill(t *testing.T) {
 	}
 	noArchive := func(s *Situation) { s.Settings.Archive = false }
 	all.check(t, leader, crowded, noArchive, written(0))
-	all.check(t, standby, crowded, noArchive, written(0))
+	cases{
+		"on a standby, half of the room is enough": {nil, "drop:c"},
+		"less is used": {[]change{free(7 * mb)}, ""},
+	}.check(t, standby, crowded, noArchive, written(0))
 }
 
 func TestAStandbyKeepsTheWALForAMissingCopyEvenWithoutRoom(t *testing.T) {

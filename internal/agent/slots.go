@@ -73,7 +73,7 @@ func (a *Agent) freeWAL(ctx context.Context, givenUp []string) {
 		return
 	}
 	a.log.Warn("gave up the slots of members that do not stream, because their WAL would fill this disk: "+
-		"to return, they need the archive or a new copy", "slots", givenUp, "setting", "regent.limit_member_slots")
+		"to stream from here, they need the archive or a new copy", "slots", givenUp, "setting", "regent.limit_member_slots")
 	ctx, cancel := context.WithTimeout(ctx, freeWALWait)
 	defer cancel()
 	if err := a.opt.Postgres.Checkpoint(ctx); err != nil && ctx.Err() == nil {
