@@ -10,9 +10,9 @@ import (
 const nearlyFullRatio = 9
 
 // crowdingSlots returns the members' slots that regent.limit_member_slots gives up: those that are not in use, and retain more WAL
-// than there is free space. On the leader without an archive that costs the member its data, so the disk must also be about to fill.
-// The others don't wait for that: the member can stream from the leader, and a standby whose disk has filled stays full, because it
-// frees WAL only when it has received another checkpoint.
+// than there is free space. Without an archive that can cost the member its data, so a primary waits until its disk is about to fill.
+// A server in recovery can't wait, even if its slot is the member's only one: it frees WAL only when it has received another
+// checkpoint, so once its disk has filled, it stays full.
 //
 // Only the WAL counts that nothing else needs. So a member is not sacrificed in vain while a consumer lags as far, and that
 // includes a consumer that synchronized_standby_slots holds behind the member. A new slot begins at the last checkpoint, and so
@@ -37,7 +37,7 @@ func (s *Situation) crowdingSlots() (names []string) {
 	for _, have := range idle {
 		exceeds := have.RestartLSN+free < needed && LaterSegment(needed, have.RestartLSN)
 		nearlyFull := have.RestartLSN+nearlyFullRatio*free < needed
-		if exceeds && (s.Settings.Archive || !s.Holds || nearlyFull || fillsFast) {
+		if exceeds && (s.Settings.Archive || s.Postgres.InRecovery || nearlyFull || fillsFast) {
 			names = append(names, have.Name)
 		}
 	}

@@ -60,7 +60,7 @@ func TestAMembersSlotIsGivenUpBeforeTheDiskIsFull(t *testing.T) {
 	}
 }
 
-func TestWithoutAnArchiveTheLeaderKeepsASlotUntilTheDiskIsAboutToFill(t *testing.T) {
+func TestWithoutAnArchiveThePrimaryKeepsASlotUntilTheDiskIsAboutToFill(t *testing.T) {
 	written := func(bytes events.LSN) change {
 		return func(s *Situation) { s.Position = s.Postgres.Data.RedoLSN + bytes }
 	}
@@ -78,6 +78,8 @@ func TestWithoutAnArchiveTheLeaderKeepsASlotUntilTheDiskIsAboutToFill(t *testing
 		"on a standby, half of the room is enough": {nil, "drop:c"},
 		"less is used": {[]change{free(7 * mb)}, ""},
 	}.check(t, standby, crowded, noArchive, written(0))
+	inRecovery := func(s *Situation) { s.PrimaryUp, s.Postgres.InRecovery, s.Postgres.Replayed = false, true, 9*mb }
+	cases{"so it is on a standby cluster's leader": {nil, "drop:c"}}.check(t, leader, inRecovery, crowded, noArchive, written(0))
 }
 
 func TestAStandbyKeepsTheWALForAMissingCopyEvenWithoutRoom(t *testing.T) {

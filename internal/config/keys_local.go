@@ -228,8 +228,8 @@ func regentKeys() []key {
 				"Data that has diverged is kept, so no commit is discarded."},
 		{path: "regent.limit_member_slots", typ: tBool, def: "false",
 			doc: "Give up the slot of another member that does not stream, when the WAL that only it retains here exceeds the free space. " +
-				"Without a restore_command, the leader waits until its disk is about to fill. " +
-				"That member then needs the archive or a new copy. Permanent slots and those of consumers are never given up."},
+				"Without a restore_command, the primary waits until its disk is about to fill. " +
+				"A member whose WAL is gone needs the archive or a new copy. Permanent slots and those of consumers are never given up."},
 		{path: "regent.verify_members", typ: tBool, def: "false",
 			doc: "The agent verifies the certificates of the other members' REST APIs with `ctl.cacert`, as commands do. " +
 				"It cannot ask a member whose certificate is not accepted, which can hold up a failover."},
