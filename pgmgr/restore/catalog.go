@@ -75,9 +75,8 @@ func ReadCatalog(ctx context.Context, cfg pgmgr.Config, log *slog.Logger) (*Cata
 	slices.SortStableFunc(c.all, func(x, y backup) int { return cmp.Compare(x.Timestamp.Stop, y.Timestamp.Stop) })
 	installed, _ := line.version(ctx) // then no backup counts as newer
 	for _, k := range c.all {
-		stop, _ := events.ParseLSN(k.LSN.Stop) // it is optional
 		c.Backups = append(c.Backups, ListedBackup{
-			Label: k.Label, Type: k.Type, Set: k.set(), Repository: k.Database.Repo, Timeline: k.timeline(), LSN: stop,
+			Label: k.Label, Type: k.Type, Set: k.set(), Repository: k.Database.Repo, Timeline: k.timeline(), LSN: k.stop(),
 			Began: time.Unix(k.Timestamp.Start, 0).UTC(), Ended: time.Unix(k.Timestamp.Stop, 0).UTC(),
 			Size: k.Info.Size, Copied: k.Info.Delta, Stored: k.Info.Repository.Delta,
 			Present: k.system == c.System, Damaged: k.Error,

@@ -116,10 +116,7 @@ func (s surveyor) history(c course) pgdata.WALHistory {
 
 // backupsOn returns those that a recovery along the course can begin with.
 func (s surveyor) backupsOn(c course) []backup {
-	return slices.DeleteFunc(slices.Clone(s.all), func(k backup) bool {
-		stop, _ := events.ParseLSN(k.LSN.Stop) // older releases don't report it
-		return !c.includes(k.timeline(), stop)
-	})
+	return slices.DeleteFunc(slices.Clone(s.all), func(k backup) bool { return !c.includes(k.timeline(), k.stop()) })
 }
 
 func (s surveyor) gap(c course) (segment string, passed time.Time) {

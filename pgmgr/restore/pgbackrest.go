@@ -137,6 +137,12 @@ func (k backup) timeline() events.Timeline {
 	return pgdata.ParseTimelineHex(k.Archive.Stop[:min(8, len(k.Archive.Stop))])
 }
 
+// stop is the position at which the backup ended, or 0 if pgBackRest is too old to report it.
+func (k backup) stop() events.LSN {
+	stop, _ := events.ParseLSN(k.LSN.Stop)
+	return stop
+}
+
 func (k backup) ended() string {
 	return time.Unix(k.Timestamp.Stop, 0).UTC().Format(events.TargetTimeLayout)
 }
@@ -322,8 +328,7 @@ func (b backRestLine) whyUnusable(k backup, major int, o events.RestoreOptions, 
 	if wanted := pgmgr.Atoi(b.value("target-timeline")); wanted > 0 && int(k.timeline()) > wanted {
 		return fmt.Sprintf("is on timeline %d, which comes after timeline %d", k.timeline(), wanted)
 	}
-	stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
-	if c != nil && (k.system != c.system || !c.includes(k.timeline(), stop)) {
+	if c != nil && (k.system != c.system || !c.includes(k.timeline(), k.stop())) {
 		return fmt.Sprintf("is on timeline %d, and not in the history of %s", k.timeline(), c)
 	}
 	switch o.By {
@@ -333,8 +338,8 @@ func (b backRestLine) whyUnusable(k backup, major int, o events.RestoreOptions, 
 			return "ended at " + k.ended() + ", which is not before the target"
 		}
 	case "lsn":
-		if target, err := events.ParseLSN(o.Target); err == nil && unknown == nil && stop > target {
-			return "ended at " + stop.String() + ", which is after the target"
+		if target, err := events.ParseLSN(o.Target); err == nil && k.stop() > target {
+			return "ended at " + k.stop().String() + ", which is after the target"
 		}
 	}
 	return ""

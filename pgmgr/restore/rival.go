@@ -127,8 +127,7 @@ func segmentSize(all []backup) events.LSN {
 	const usual = 16 << 20
 	for _, size := range []int{usual, 1 << 20, 2 << 20, 4 << 20, 8 << 20, 32 << 20, 64 << 20, 128 << 20, 256 << 20, 512 << 20, 1 << 30} {
 		if !slices.ContainsFunc(all, func(k backup) bool {
-			stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
-			return unknown == nil && k.Archive.Stop != pgdata.Control{WALSegmentSize: size}.WALFile(k.timeline(), stop-1)
+			return k.stop() != 0 && k.Archive.Stop != pgdata.Control{WALSegmentSize: size}.WALFile(k.timeline(), k.stop()-1)
 		}) {
 			return events.LSN(size)
 		}

@@ -186,8 +186,7 @@ func (m *Restorer) StanzaLacksBackup(ctx context.Context, system events.SystemID
 		return false, err
 	}
 	for _, k := range s.backups() {
-		stop, unknown := events.ParseLSN(k.LSN.Stop) // older releases don't report it
-		if k.system == system && k.Database == s.current()[k.Database.Repo].Database && (unknown != nil || stop >= at) {
+		if k.system == system && k.Database == s.current()[k.Database.Repo].Database && k.stop() >= at {
 			return false, nil
 		}
 	}
