@@ -228,11 +228,16 @@ func (j *job) suffices(ctx context.Context, last health.BackupRun, c session.Clu
 	if !recent || !last.Of(c.ClusterView) {
 		return false, nil
 	}
-	return j.hasHere(ctx, last, cmp.Or(c.Initialize.SystemID, last.System))
+	has, err := j.hasHere(ctx, last, cmp.Or(c.Initialize.SystemID, last.System))
+	// That look may have failed here before, and only a good backup ends the warning about it.
+	failed := j.known(c).Failed
+	warned := failed.Member == j.config.Name && last.Member != j.config.Name && failed.Ended.After(last.Ended)
+	return has && !warned, err
 }
 
 // hasHere reports whether the stanza that gets this member's WAL has that backup or a later one. Members may have their own
-// repositories, and WAL restores nothing without a backup in the same one.
+// repositories, and WAL restores nothing without a backup in the same one. A member's own backup is not looked for: if its tool
+// writes elsewhere, one backup would follow the other.
 func (j *job) hasHere(ctx context.Context, last health.BackupRun, system events.SystemID) (bool, error) {
 	if last.Member == j.config.Name || time.Since(j.found) < lookEvery {
 		return true, nil
@@ -241,7 +246,7 @@ func (j *job) hasHere(ctx context.Context, last health.BackupRun, system events.
 	defer cancel()
 	lacks, err := restore.New(pgmgr.Offline(LocalServer(ctx, j.config), j.app.Env.Log)).StanzaLacksBackup(ctx, system, last.LSN)
 	if err != nil {
-		return false, fmt.Errorf("it is unknown whether this member's repository has the last backup: %s", shorten(j.scrubbed(err.Error())))
+		return false, fmt.Errorf("it is unknown whether this member's repository has the last backup: %w", err)
 	}
 	if !lacks {
 		j.found = time.Now()
@@ -259,7 +264,7 @@ func (j *job) needless(ctx context.Context, c session.Cluster, unread error) (bo
 	j.neverBefore = unread == nil && (last.Ended.IsZero() || last.System != "" && last.System != c.Initialize.SystemID)
 	switch enough, err := j.suffices(ctx, last, c); {
 	case err != nil:
-		return true, session.Fail("No backup was made: %v", err)
+		return true, j.failEarly(ctx, err)
 	case enough:
 		j.app.Printf("No backup is needed. The last one ended %s ago.\n", max(time.Since(last.Ended), 0).Round(time.Second))
 		return true, nil
@@ -267,7 +272,7 @@ func (j *job) needless(ctx context.Context, c session.Cluster, unread error) (bo
 	return false, nil
 }
 
-// failEarly is for a failure before the role is known. Only the leader records it, since a standby owes no backup.
+// failEarly is for a failure before the tool runs. Only the leader records it, since a standby owes no backup.
 func (j *job) failEarly(ctx context.Context, cause error) error {
 	c, err := j.view(ctx)
 	if err != nil || c.Leader.Name != j.config.Name || c.StandbyCluster() || j.Overdue {

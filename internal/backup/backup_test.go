@@ -271,6 +271,7 @@ func TestANewPrimarysOwnRepositoryGetsABackup(t *testing.T) {
 		{has, "--first", "pg01", 0, false},
 		{has, "--if-overdue", "pg01", 0, false},
 		{stale, "--if-overdue", "pg01", 1, false},
+		{strings.Replace(has, `"0/9"`, `""`, 1), "--first", "pg01", 1, false}, // an old pgBackRest
 		{upgraded, "--first", "pg01", 1, false},
 		{upgraded, "--if-overdue", "", 1, false},
 		{former, "--first", "pg01", 0, true},
@@ -284,12 +285,20 @@ func TestANewPrimarysOwnRepositoryGetsABackup(t *testing.T) {
 		m.storeGood(time.Minute, `,"lsn":5,"member":"`+c.by+`"`)
 		if c.unknown {
 			m.begin(c.flag).ends(1, "it is unknown whether", runs)
+			if got := m.stored().Failed; c.flag == "--first" && !strings.HasPrefix(got.Cause, "it is unknown whether") {
+				t.Errorf("recorded: %+v", got)
+			}
 			continue
 		}
 		runs += c.made
 		m.begin(c.flag).ends(0, "", runs)
 		m.begin(c.flag).ends(0, "No backup is needed", runs)
 	}
+
+	m.begin("--first").ends(1, "it is unknown whether", runs)
+	write(m.Dir+"/pgbackrest", "#!/bin/sh\n"+has)
+	m.begin("--if-overdue").ends(0, "is done", runs+1) // which ends the warning
+	m.begin("--if-overdue").ends(0, "No backup is needed", runs+1)
 }
 
 func TestAnOverdueBackupIsMadeUpFor(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 const backupHelp = "Run regent.backup.command of this host's member, if its PostgreSQL is the primary, and record the result for\n" +
 	"`regent list`, `regent doctor` and the metrics. On a standby, do nothing and exit with 0. So a timer can run\n" +
 	"this on all members. The leader of a standby cluster is a standby too.\n\n" +
-	"The exit code is 1 if the backup fails, or if PostgreSQL can't be asked for its role. There is no time limit.\n" +
+	"The exit code is 1 if the backup fails, or if it can't be found out whether one is needed. There is no time limit.\n" +
 	"Run this as the owner of the data directory, or as root, which changes to that user.\n\n" +
 	"With --schedule, keep running, as in a container that has no timers. The primary makes a backup whenever the\n" +
 	"present data has none, or a scheduled time has passed since the last good one. A failure is tried again, with\n" +
@@ -25,7 +25,7 @@ const backupHelp = "Run regent.backup.command of this host's member, if its Post
 	"The variable REGENT_BACKUP_REPOSITORY may name where the backups go. After it has changed, earlier backups\n" +
 	"don't count for --first, --if-overdue, --schedule and REGENT_FIRST_BACKUP. These three flags count another host's\n" +
 	"backup only if the pgBackRest stanza of the primary's archive_command has it; after --record, any of the present\n" +
-	"data will do. If the stanza can't be read, they make no backup, and fail.\n\n" +
+	"data will do. If the stanza can't be read, no backup is made: --schedule tries again, and the others exit with 1.\n\n" +
 	"--list works on any member. With pgBackRest it shows the backups, and the times to which the cluster can be\n" +
 	"restored. It records those times, on this host and in the DCS, for the web page and the metrics. The exit code\n" +
 	"is 1 if the repository can't be read.\n\n" +
